@@ -2,7 +2,10 @@ module greeter
 
 go 1.27.0
 
-require github.com/restatedev/sdk-go v1.2.0
+require (
+	github.com/restatedev/sdk-go v1.2.0
+	github.com/subosito/gotenv v1.6.0
+)
 
 require (
 	github.com/bahlo/generic-list-go v0.2.0 // indirect
@@ -17,5 +20,6 @@ require (
 	go.opentelemetry.io/otel v1.44.0 // indirect
 	go.opentelemetry.io/otel/trace v1.44.0 // indirect
 	go.yaml.in/yaml/v4 v4.0.0-rc.2 // indirect
+	golang.org/x/text v0.45.0 // indirect
 	google.golang.org/protobuf v1.36.11 // indirect
 )

@@ -211,36 +211,68 @@ async fn in_java() {
 }
 
 #[tokio::test]
-async fn go_and_java_read_the_usual_forms_of_variables_before_any_code() {
-    let variables = "# A comment\nexport A=pa$SW0rd#1 # a comment\nB='{\"a\": \"b c\"}'\nC = \"one\\n\\\"two\\\"\"\nD= # none\n\
-        E=from the file\nSPRING_PROFILES_ACTIVE=dev\n";
+async fn templates_read_the_usual_forms_of_variables_before_any_code() {
+    let lines = [
+        "\u{feff}export A='pa$SW0rd#1' # a comment",
+        "# A comment",
+        r#"B='{"a": "b c"}'"#,
+        r#"C = "one\ntwo""#,
+        "D= # none",
+        "E=from the file",
+        "SPRING_PROFILES_ACTIVE=dev",
+        "UNQUOTED=pa$SW0rd#1 # a comment",
+        r#"ESCAPED="say \"two\"""#,
+    ];
+    let typescript = r#"console.log(`<${[..."ABCDE"].map((name) => process.env[name]).join("|")}>`);"#;
     let go = r#"package main
         import ("fmt"; "os")
         var early = []string{os.Getenv("A"), os.Getenv("B"), os.Getenv("C"), os.Getenv("D"), os.Getenv("E")}
-        func init() { fmt.Printf("<%s|%s|%s|%s|%s>\n", early[0], early[1], early[2], early[3], early[4]); os.Exit(0) }"#;
+        func init() {
+            fmt.Printf("<%s|%s|%s|%s|%s>%s\n", early[0], early[1], early[2], early[3], early[4], os.Getenv("ESCAPED"))
+            os.Exit(0)
+        }"#;
     let java = r#"package greeter;
         @org.springframework.stereotype.Component @org.springframework.context.annotation.Profile("dev")
         class Early {
           Early(org.springframework.core.env.Environment it) {
-            System.out.println(it.resolvePlaceholders("<${A}|${B}|${C}|${D}|${E}>"));
+            System.out.println(it.resolvePlaceholders("<${A}|${B}|${C}|${D}|${E}>${UNQUOTED}|${ESCAPED}"));
             Runtime.getRuntime().halt(0);
           }
         }"#;
-    for (language, file, code, start) in [
-        ("go", "early.go", go, "go run ."),
-        ("java", "src/main/java/greeter/Early.java", java, "mvn --quiet spring-boot:run"),
+    for (language, file, code, start, further) in [
+        ("typescript", "service.ts", typescript, "npm start", ""),
+        ("go", "early.go", go, "go run .", r#"say "two""#),
+        ("java", "src/main/java/greeter/Early.java", java, "mvn --quiet spring-boot:run", r#"pa$SW0rd#1|say "two""#),
     ] {
         let project = tempfile::tempdir().unwrap();
         let project = project.path();
         prints(project, &["init", language]);
-        fs::write(project.join(".env"), variables).unwrap();
+        fs::write(project.join(".env"), lines.join("\r\n")).unwrap();
         fs::write(project.join(file), code).unwrap();
         let mut command = Command::new("sh");
         command.args(["-c", start]).current_dir(project).env("E", "set").env("PORT", free_ports(1).to_string());
         let mut process = Process::start(language, &mut command, &project.join("log")).unwrap();
         process.wait_for_exit(STARTED_WITHIN).await;
-        let expected = "<pa$SW0rd#1|{\"a\": \"b c\"}|one\n\"two\"||set>";
-        assert!(process.output().contains(expected), "{}", process.output());
+        let expected = "<pa$SW0rd#1|{\"a\": \"b c\"}|one\ntwo||set>".to_owned() + further;
+        assert!(process.output().contains(&expected), "{}", process.output());
+    }
+}
+
+#[tokio::test]
+async fn go_and_java_reject_a_variable_with_an_open_quote() {
+    for (language, start, error) in [
+        ("go", "go run .", "cannot read .env: missing quotes"),
+        ("java", "mvn --quiet spring-boot:run", "invalid line 2 in .env"),
+    ] {
+        let project = tempfile::tempdir().unwrap();
+        let project = project.path();
+        prints(project, &["init", language]);
+        fs::write(project.join(".env"), "A=1\nB=\"open\nC=3\n").unwrap();
+        let mut command = Command::new("sh");
+        command.args(["-c", start]).current_dir(project).env("PORT", free_ports(1).to_string());
+        let mut process = Process::start(language, &mut command, &project.join("log")).unwrap();
+        process.wait_for_exit(STARTED_WITHIN).await;
+        assert!(process.output().contains(error), "{}", process.output());
     }
 }
 
