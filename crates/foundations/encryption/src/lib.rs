@@ -90,9 +90,6 @@ impl SecretHeaders {
 
     /// Encrypts the secret values in a call that a handler makes.
     pub fn encrypt_call(&self, call: &mut RawEntry) {
-        if !self.cipher.encrypts_calls() {
-            return;
-        }
         call.change_headers(|name, value| {
             let is_secret = self.needs_encryption(name, value);
             let encrypted = is_secret.then(|| self.cipher.encrypt(name, value)).flatten();
