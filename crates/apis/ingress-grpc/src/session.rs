@@ -31,7 +31,7 @@ use crate::proto::{
     WindowUpdate,
 };
 use crate::record;
-use crate::rejection::{RecordError, Rejection};
+use crate::rejection::Rejection;
 
 /// What a client may send before the first response. Part of the interface.
 const FIRST_WINDOW: i64 = 32 * 1024;
