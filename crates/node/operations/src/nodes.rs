@@ -34,6 +34,12 @@ pub(crate) async fn change(
     Ok(reply)
 }
 
+/// The lines of the whole change: those of each node, and then their effects.
+pub(crate) fn lines(reply: ChangeNodeReply) -> Vec<String> {
+    let plans = reply.nodes.into_iter().filter_map(|part| part.plan);
+    plans.flat_map(|plan| plan.lines).chain(reply.effects).collect()
+}
+
 fn plan(cluster: &ClusterSnapshot, request: &ChangeNode) -> Result<Planned<ChangeNodeReply>, OperationError> {
     let mut after = cluster.clone();
     let mut parts = Vec::<NodePlan>::new();

@@ -27,14 +27,13 @@ fn request(change: Change, nodes: &[u32], force: bool) -> ChangeNode {
 
 /// The plan that an operator confirms.
 fn shown(reply: ChangeNodeReply) -> Plan {
-    let parts = reply.nodes.into_iter().filter_map(|part| part.plan);
-    Plan { lines: parts.flat_map(|plan| plan.lines).chain(reply.effects).collect(), ..Plan::default() }
+    Plan { lines: lines(reply), ..Plan::default() }
 }
 
 /// The plan or the error as text.
 fn run(cluster: &ClusterSnapshot, change: Change, nodes: &[u32], force: bool) -> String {
     match plan(cluster, &request(change, nodes, force)) {
-        Ok(planned) => shown(planned.reply).lines.join("\n") + "\n",
+        Ok(planned) => lines(planned.reply).join("\n") + "\n",
         Err(error) => format!("error: {error}\n"),
     }
 }

@@ -13,6 +13,7 @@ use async_trait::async_trait;
 use tonic::{Code, Request, Status};
 
 use super::operations::OperationsService;
+use crate::nodes;
 
 /// Passes changes to the gRPC service in this process.
 pub struct AdminOperator(OperationsService);
@@ -40,7 +41,7 @@ impl Operator for AdminOperator {
             ..ChangeNode::default()
         };
         let reply = self.0.node(Request::new(change)).await.map_err(to_error)?;
-        Ok(reply.into_inner().plan.unwrap_or_default().lines)
+        Ok(nodes::lines(reply.into_inner()))
     }
 
     async fn move_leader(&self, partition: u32, to: String) -> Result<(), OperatorError> {
