@@ -242,7 +242,7 @@ scenario("a sorted list says that it covers only the newest invocations until it
     const released = Promise.withResolvers();
     await page.route("**/query", async (route) => {
         const query = route.request().postData();
-        if (query.includes("order by status") && !query.includes(" id in (")) await released.promise;
+        if (query.includes("order by completed_at") && !query.includes(" id in (")) await released.promise;
         await route.fallback();
     });
     await go(page, "invocations?sort=slowest");
