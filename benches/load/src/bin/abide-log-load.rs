@@ -147,7 +147,7 @@ fn measure(arguments: &Arguments, call: Call, in_flight: usize) -> Result<Measur
 impl Leaders {
     fn start(directory: &Path, logs: u16, record_bytes: usize) -> Result<Self, Box<dyn Error>> {
         let server = LogServer::open(directory, LogServerOptions::default())?;
-        server.seal_wal();
+        server.use_current_format();
         let (sender, replies) = mpsc::channel();
         let empty = Log { next: Lsn::FIRST, committed: Lsn::FIRST, trimmed: Lsn::ZERO };
         Ok(Self {

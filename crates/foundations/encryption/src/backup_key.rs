@@ -14,7 +14,6 @@ impl BackupKey {
     pub fn new(text: &str) -> Option<Self> {
         let cipher = HeaderCipher::default();
         cipher.set_key(digest(&SHA256, text.as_bytes()).as_ref());
-        cipher.enable();
         (text.len() >= KEY_BYTES).then_some(Self(cipher))
     }
 

@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -20,8 +19,6 @@ pub(crate) const PREFIX: &str = "abide-sealed.1.";
 #[derive(Default)]
 pub struct HeaderCipher {
     keys: OnceLock<Keys>,
-    encrypts: AtomicBool,
-    encrypts_calls: AtomicBool,
 }
 
 struct Keys {
@@ -46,7 +43,7 @@ pub fn generate_key() -> Option<[u8; KEY_BYTES]> {
 }
 
 impl HeaderCipher {
-    /// Sets the key, with which encrypted values can be decrypted. Returns false if it has another length.
+    /// Sets the key. Returns false if it has another length.
     pub fn set_key(&self, key: &[u8]) -> bool {
         let Ok(values) = UnboundKey::new(&AES_256_GCM, key) else {
             return false;
@@ -62,21 +59,7 @@ impl HeaderCipher {
         true
     }
 
-    /// Starts to encrypt values. Call it when all nodes have the key.
-    pub fn enable(&self) {
-        self.encrypts.store(true, Ordering::Relaxed);
-    }
-
-    /// Starts to encrypt values in calls. Call it when all nodes decrypt them.
-    pub fn enable_for_calls(&self) {
-        self.encrypts_calls.store(true, Ordering::Relaxed);
-    }
-
-    pub(crate) fn encrypts_calls(&self) -> bool {
-        self.encrypts_calls.load(Ordering::Relaxed)
-    }
-
-    /// Encrypts the value of a header. Returns `None` if encrypting is not enabled yet.
+    /// Encrypts the value of a header. Returns `None` before there is a key.
     pub fn encrypt(&self, name: &str, value: &str) -> Option<String> {
         let mut nonce = [0; NONCE_LEN];
         SystemRandom::new().fill(&mut nonce).ok()?;
@@ -95,9 +78,6 @@ impl HeaderCipher {
     }
 
     fn encrypt_with(&self, nonce: [u8; NONCE_LEN], name: &str, value: &str) -> Option<String> {
-        if !self.encrypts.load(Ordering::Relaxed) {
-            return None;
-        }
         let key = &self.keys.get()?.values;
         let mut encrypted = value.as_bytes().to_vec();
         let unique = Nonce::assume_unique_for_key(nonce);

@@ -7,8 +7,6 @@ use super::*;
 fn cipher() -> HeaderCipher {
     let cipher = HeaderCipher::default();
     assert!(cipher.set_key(&generate_key().unwrap()));
-    cipher.enable();
-    cipher.enable_for_calls();
     cipher
 }
 
@@ -72,7 +70,7 @@ fn credentials_are_secret_whatever_is_configured() {
     }
 }
 
-/// This is what lets a node with a shorter list, such as one of an earlier release, run the invocation.
+/// This is what lets a node with a shorter list run the invocation.
 #[test]
 fn a_header_is_decrypted_although_it_is_not_listed() {
     let cipher = Arc::new(cipher());
@@ -104,14 +102,6 @@ fn a_replay_contains_the_same_calls() {
     let mut journal = [stored];
     secret.decrypt(&mut journal).unwrap();
     assert_eq!(journal, std::slice::from_ref(&call));
-
-    // Only when all nodes decrypt them.
-    let cipher = HeaderCipher::default();
-    cipher.set_key(&[7; KEY_BYTES]);
-    cipher.enable();
-    let mut unchanged = call.clone();
-    secret_headers(cipher).encrypt_call(&mut unchanged);
-    assert_eq!(unchanged, call);
 }
 
 #[test]
@@ -183,12 +173,8 @@ fn clients_see_whether_a_schedule_has_changed_but_not_its_secrets() {
 }
 
 #[test]
-fn values_are_not_encrypted_before_all_nodes_have_the_key() {
+fn a_key_of_another_length_is_refused() {
     let cipher = HeaderCipher::default();
     assert!(!cipher.set_key(b"short"));
-    cipher.enable();
-    assert_eq!(cipher.encrypt("authorization", "x"), None);
-    let cipher = HeaderCipher::default();
-    assert!(cipher.set_key(&[7; KEY_BYTES]));
     assert_eq!(cipher.encrypt("authorization", "x"), None);
 }

@@ -74,7 +74,7 @@ pub(crate) enum Retired {
 /// Whether a full file may be sealed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Sealing {
-    /// Never, because a node could still return to an earlier version, which cannot read sealed files.
+    /// Not before the floor, because the node could still return to a release that cannot read sealed files.
     Forbidden,
     /// Only if damage prevents copying its records. The disk has little room, and a copy frees the file.
     IfDamaged,
@@ -84,7 +84,7 @@ pub(crate) enum Sealing {
 
 impl Sealing {
     pub(crate) fn of(wal: &WalOptions, has_room: bool) -> Self {
-        match (wal.may_seal(), has_room) {
+        match (wal.is_current(), has_room) {
             (false, _) => Self::Forbidden,
             (true, false) => Self::IfDamaged,
             (true, true) => Self::Preferred,

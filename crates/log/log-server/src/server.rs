@@ -2,7 +2,6 @@
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
 use abide_log::{
@@ -83,8 +82,7 @@ impl LogServerOptions {
             wal: WalOptions {
                 first_bytes: self.wal_file_bytes.min(4 << 20),
                 file_bytes: self.wal_file_bytes,
-                is_salted: Arc::default(),
-                is_sealing: Arc::default(),
+                is_current: Arc::default(),
                 spare: Arc::default(),
             },
             memory_bytes: self.memory_bytes,
@@ -195,17 +193,10 @@ impl LogServer {
         self.storage
     }
 
-    /// Salts the checksums of the write-ahead log from now on, as `Feature::SaltedWal` allows. Earlier versions cannot
-    /// read salted files.
-    pub fn salt_wal(&self) {
-        self.wal.is_salted.store(true, Ordering::Relaxed);
-    }
-
-    /// Seals full files of the write-ahead log from now on, as `Feature::SealedWalFiles` allows. Until then, the
-    /// records of each full file are copied to the database. Earlier versions reject the directory after the first file
-    /// is sealed.
-    pub fn seal_wal(&self) {
-        self.wal.allow_sealing();
+    /// Salts the checksums of the write-ahead log from now on, and seals its full files instead of copying their records.
+    /// Until then, a directory of an old release stays readable for that release.
+    pub fn use_current_format(&self) {
+        self.wal.use_current_format();
     }
 
     /// Returns the overall state.

@@ -120,7 +120,7 @@ impl Store {
         // Reject an unknown disk format before any file is changed.
         let identity = read_identity(&*db, directory)?;
         if let Some((_, FORMAT_SEALED)) = identity {
-            options.wal.allow_sealing();
+            options.wal.use_current_format();
         }
         let path = directory.join("journal");
         let stored = SealedFiles::stored(&*db).map_err(failed)?;

@@ -61,10 +61,8 @@ pub(crate) struct WalOptions {
     pub first_bytes: u64,
     /// Size of all other files.
     pub file_bytes: u64,
-    /// Whether files are salted from now on. Earlier versions cannot read salted files.
-    pub is_salted: Arc<AtomicBool>,
-    /// Whether full files can be sealed from now on. Earlier versions cannot read sealed files.
-    pub is_sealing: Arc<AtomicBool>,
+    /// Whether files are salted, and can be sealed when they are full. Releases before 0.3.0 cannot read such files.
+    pub is_current: Arc<AtomicBool>,
     /// Formerly sealed files of `file_bytes` whose records are no longer needed. They are reused before new files are
     /// created.
     pub spare: Arc<Mutex<Vec<PathBuf>>>,
@@ -270,7 +268,7 @@ impl Wal {
 
     /// Whether the current file should be replaced soon, because it is not salted.
     pub(crate) fn is_outdated(&self) -> bool {
-        self.current.salt.is_none() && self.options.is_salted.load(Ordering::Relaxed)
+        self.current.salt.is_none() && self.options.is_current()
     }
 
     /// Whether the next file should be prepared.
@@ -353,20 +351,17 @@ impl Wal {
 }
 
 impl WalOptions {
-    /// Allows sealed files from now on. Each version that reads them also reads salted files.
-    pub(crate) fn allow_sealing(&self) {
-        self.is_salted.store(true, Ordering::Relaxed);
-        self.is_sealing.store(true, Ordering::Relaxed);
+    pub(crate) fn use_current_format(&self) {
+        self.is_current.store(true, Ordering::Relaxed);
     }
 
-    pub(crate) fn may_seal(&self) -> bool {
-        self.is_sealing.load(Ordering::Relaxed)
+    pub(crate) fn is_current(&self) -> bool {
+        self.is_current.load(Ordering::Relaxed)
     }
 
     /// Draws the salt for the next use of a file; `None` while files are not salted.
     fn salt(&self, platform: &Platform) -> Salt {
-        let is_salted = self.is_salted.load(Ordering::Relaxed);
-        is_salted.then(|| ((platform.random)() as u32).to_le_bytes())
+        self.is_current().then(|| ((platform.random)() as u32).to_le_bytes())
     }
 }
 

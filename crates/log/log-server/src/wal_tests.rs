@@ -13,8 +13,7 @@ fn options(is_salted: bool) -> WalOptions {
     WalOptions {
         first_bytes: 16 << 10,
         file_bytes: 32 << 10,
-        is_salted: Arc::new(AtomicBool::new(is_salted)),
-        is_sealing: Arc::default(),
+        is_current: Arc::new(AtomicBool::new(is_salted)),
         spare: Arc::default(),
     }
 }

@@ -59,8 +59,6 @@ pub struct Cluster {
     pub limits: MoveLimits,
     /// Whether the plan may contain moves that only improve the balance or the spread over locations.
     pub balances: bool,
-    /// Whether all nodes support learners, so that a new replica can copy a partition before it gets a vote.
-    pub has_learners: bool,
 }
 
 /// The voters of a log's open segment. They differ from those in the table until a takeover has ended.

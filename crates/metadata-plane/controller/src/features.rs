@@ -1,8 +1,8 @@
 //! Enables the state machine versions and features that all members support, and finalizes upgrades after their time.
 //!
 //! A version or feature is never disabled, because logs and stores contain data that depends on it. A program that does
-//! not support it can therefore no longer join. A member that has not reported its features counts as the oldest
-//! version. Start at [`due`].
+//! not support it can therefore no longer join. A member that has not reported its features supports
+//! none. Start at [`due`].
 
 use abide_metadata::{ClusterDocument, Formats, Nodes, Upgrade};
 use abide_types::Timestamp;
@@ -39,9 +39,12 @@ pub(crate) fn due(
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use abide_metadata::{NodeEntry, NodeState, Supports};
-    use abide_types::{Generation, NodeId};
+    use abide_types::{Feature, Generation, NodeId};
 
     use super::*;
+
+    const OLD: u32 = Feature::FLOOR;
+    const NEW: u32 = OLD + 1;
 
     /// Members with the given support: a version of the state machine, and features as letters.
     fn members(known: &[(u32, &str)]) -> Nodes {
@@ -76,17 +79,17 @@ mod tests {
         due(cluster, &upgrade, nodes, Timestamp(0), true).map(|(document, _)| document)
     }
 
-    /// The hour at which two upgraded nodes enable version 9. `event` changes them, and says whether all are alive.
+    /// The hour at which two upgraded nodes enable the new version. `event` changes them, and says whether all are alive.
     fn finalized_at(mut upgrade: Upgrade, event: impl Fn(u64, &mut NodeEntry) -> bool) -> Option<u64> {
         let mut cluster = ClusterDocument::default();
-        let mut nodes = members(&[(9, "a"), (9, "a")]);
+        let mut nodes = members(&[(NEW, "a"), (NEW, "a")]);
         (0..100).find(|hour| {
             let is_calm = event(*hour, nodes.nodes.get_mut(&NodeId(2)).unwrap());
             if let Some(next) = due(&cluster, &upgrade, &nodes, Timestamp(hour * 3_600_000), is_calm) {
                 (cluster, upgrade) = next;
             }
-            assert_eq!(cluster.state_machine, if cluster.features.contains("a") { 9 } else { 8 });
-            cluster.state_machine == 9
+            assert_eq!(cluster.state_machine, if cluster.features.contains("a") { NEW } else { OLD });
+            cluster.state_machine == NEW
         })
     }
 
@@ -124,7 +127,7 @@ mod tests {
     #[test]
     fn a_restored_cluster_keeps_the_formats_of_its_backup() {
         let backed_up =
-            ClusterDocument { state_machine: 9, features: ["a".to_owned()].into(), ..ClusterDocument::default() };
+            ClusterDocument { state_machine: NEW, features: ["a".to_owned()].into(), ..ClusterDocument::default() };
         assert_eq!(finalized_at(Upgrade::of_restored(&backed_up), |_, _| true), Some(0));
         assert_eq!(finalized_at(Upgrade::of_restored(&ClusterDocument::default()), |_, _| true), Some(24));
     }

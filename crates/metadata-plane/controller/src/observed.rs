@@ -9,7 +9,7 @@ use abide_clock::Instant;
 use abide_metadata::{NodeState, PartitionEntry, PartitionRule, PartitionTable, View};
 use abide_rpc::Fabric;
 use abide_rpc::proto::cluster::Heard;
-use abide_types::{Feature, NodeId, NodeIncarnation, PartitionId, Role};
+use abide_types::{NodeId, NodeIncarnation, PartitionId, Role};
 
 use crate::cluster::{Cluster, ClusterNode, Health, Placement, Rule, Spread};
 use crate::liveness::Contact;
@@ -112,7 +112,6 @@ pub(crate) fn cluster(view: &View, health: &BTreeMap<NodeId, Health>, reports: &
         partitions: document.partitions,
         nodes,
         table: table.map(|(partition, entry)| (*partition, placement(entry))).collect(),
-        has_learners: document.has(Feature::Learners),
         ..Cluster::default()
     };
     for (node, entry) in view.nodes.members() {

@@ -1,12 +1,13 @@
 //! Changes the replicas of a partition step by step, so that a move never lowers the number of failures that the
 //! partition survives.
 //!
-//! [`Placement::next`] names the voters after the move. New replicas are [`learners`] until they have caught up. In a
-//! few situations they vote at once, together with the old replicas ([`joint`]). Start at [`Steps::toward`].
+//! [`Placement::next`] names the voters after the move. New replicas are [`learners`] until they have caught up. If the
+//! partition has stopped, they vote at once, together with the old replicas ([`joint`]). Start at [`Steps::toward`].
 
 mod joint;
 mod learners;
 
+use abide_probe::flaw::{self, Flaw};
 use abide_types::{NodeId, PartitionId};
 
 use crate::cluster::{Cluster, Placement};
@@ -37,10 +38,11 @@ impl<'a> Steps<'a> {
         let Some(current) = cluster.table.get(&partition).filter(|current| !current.replicas.is_empty()) else {
             return self.last_step(goal);
         };
-        let mut step = if cluster.has_learners && !self.needs_votes(current) {
-            self.with_learners(partition, current, goal)
-        } else {
+        let is_flawed = flaw::is_planted(Flaw::IncompleteCopyVotes) || flaw::is_planted(Flaw::WaitIgnoresCopies);
+        let mut step = if self.needs_votes(current) || is_flawed {
             self.joint(partition, current, goal)
+        } else {
+            self.with_learners(partition, current, goal)
         };
         step.write_quorum = step.write_quorum.max(cluster.quorum_floor(partition));
         if self.is_safe(partition, current, &step) {

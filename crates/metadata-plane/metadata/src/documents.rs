@@ -141,7 +141,7 @@ pub struct ClusterDocument {
     /// The addresses of the metadata servers that recoveries have replaced, the oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_addresses: Vec<String>,
-    /// The server from which each recovery has continued. Versions up to 0.7.0 recorded none.
+    /// The server from which each recovery has continued. Recoveries by releases up to 0.7.0 are missing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub survivors: Vec<Survivor>,
     /// When the cluster was restored from a backup, in milliseconds since 1970. 0 if it was not, or by a version up to
@@ -173,7 +173,7 @@ impl ClusterDocument {
 
     /// Whether all nodes support a feature.
     pub fn has(&self, feature: Feature) -> bool {
-        feature.is_in(self.state_machine_in_force()) || feature.name().is_some_and(|name| self.features.contains(name))
+        feature.is_in(self.state_machine)
     }
 }
 
@@ -319,7 +319,7 @@ pub struct NodeEntry {
     /// the start of the new one removes it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_replaced: bool,
-    /// The versions and features that the node's program supports. Empty if they are unknown, as for older versions.
+    /// The versions and features that the node's program supports. Empty from its start until it reports them.
     #[serde(default, skip_serializing_if = "is_default")]
     pub supports: Supports,
 }
@@ -391,7 +391,7 @@ pub struct PartitionEntry {
     /// The voters: the nodes that store the segment of this epoch.
     #[serde(with = "json::numbers", default)]
     pub replicas: Vec<NodeId>,
-    /// The voters after the move that is in progress; empty without a move. With [`Feature::Learners`], the list can
+    /// The voters after the move that is in progress; empty without a move. The list can
     /// name nodes that do not vote yet, and can change within an epoch.
     #[serde(with = "json::numbers", default, skip_serializing_if = "Vec::is_empty")]
     pub next: Vec<NodeId>,
@@ -416,15 +416,8 @@ impl PartitionEntry {
         self.replicas.contains(&node) || self.next.contains(&node)
     }
 
-    /// Begins a move to the nodes of `goal`, which are sorted and distinct. The controller finishes it. The caller must
-    /// start a new epoch, because the new nodes vote at once in a cluster without [`Feature::Learners`].
-    pub fn begin_move(&mut self, goal: &[NodeId], cluster: &ClusterDocument) {
-        if !cluster.has(Feature::Learners) {
-            let both: BTreeSet<NodeId> = self.replicas.iter().chain(goal).copied().collect();
-            self.replicas = both.into_iter().collect();
-            let quorum = cluster.replication.quorum_of(goal.len());
-            self.write_quorum = u8::try_from(quorum).unwrap_or(u8::MAX);
-        }
+    /// Begins a move to the nodes of `goal`, which are sorted and distinct. The controller finishes it.
+    pub fn begin_move(&mut self, goal: &[NodeId]) {
         self.next = if self.replicas == goal { Vec::new() } else { goal.to_vec() };
     }
 
@@ -521,20 +514,12 @@ mod tests {
     }
 
     #[test]
-    fn a_new_replica_votes_at_once_only_in_a_cluster_without_learners() {
-        let moved = |features: &[&str]| {
-            let cluster = ClusterDocument {
-                features: features.iter().map(|name| (*name).to_owned()).collect(),
-                ..ClusterDocument::default()
-            };
-            let mut entry = PartitionEntry { replicas: vec![NodeId(1)], ..PartitionEntry::default() };
-            entry.begin_move(&[NodeId(2)], &cluster);
-            assert_eq!(Vec::from_iter(entry.holders()), [NodeId(1), NodeId(2)]);
-            assert_eq!(entry.next, [NodeId(2)]);
-            Vec::from_iter(entry.learners())
-        };
-        assert_eq!(moved(&[]), []);
-        assert_eq!(moved(&["learners"]), [NodeId(2)]);
+    fn a_new_replica_begins_as_a_learner() {
+        let mut entry = PartitionEntry { replicas: vec![NodeId(1)], ..PartitionEntry::default() };
+        entry.begin_move(&[NodeId(2)]);
+        assert_eq!(Vec::from_iter(entry.holders()), [NodeId(1), NodeId(2)]);
+        assert_eq!(entry.next, [NodeId(2)]);
+        assert_eq!(Vec::from_iter(entry.learners()), [NodeId(2)]);
     }
 
     #[test]

@@ -15,6 +15,7 @@ mod connector;
 mod disk;
 mod documents;
 mod errors;
+mod floor;
 mod identify;
 mod incident_handler;
 mod json;

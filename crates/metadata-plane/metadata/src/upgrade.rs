@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use abide_types::{Feature, Timestamp};
+use abide_types::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::documents::{ClusterDocument, Document, Nodes, document, keys};
@@ -24,14 +24,14 @@ pub struct Formats {
     pub features: BTreeSet<String>,
 }
 
-/// The state of upgrades. Version 0.4.0 ignores this document.
+/// The state of upgrades.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Upgrade {
     /// The version that was read.
     #[serde(skip)]
     pub version: u64,
-    /// The formats that are enabled as soon as all members support them, beside those of version 0.4.0.
+    /// The formats that are enabled as soon as all members support them, beside those of the floor.
     pub finalized: Formats,
     /// Whether only an operator may finalize the next upgrade.
     pub is_held: bool,
@@ -59,7 +59,7 @@ impl Upgrade {
 
     /// A new cluster has no former release to return to.
     pub fn of_new_cluster() -> Self {
-        Self { finalized: Formats::of(|_| true), ..Self::default() }
+        Self { finalized: Formats::latest(), ..Self::default() }
     }
 
     /// A restored cluster can return to each release that the cluster of its backup could.
@@ -111,7 +111,7 @@ impl Upgrade {
 
     fn allowed(&self, cluster: &ClusterDocument) -> Formats {
         let enabled = Formats { state_machine: cluster.state_machine_in_force(), features: cluster.features.clone() };
-        Formats::of(|feature| !feature.needs_finalization()).or(&self.finalized).or(&enabled)
+        Formats::floor().or(&self.finalized).or(&enabled)
     }
 }
 
@@ -125,14 +125,6 @@ impl Formats {
     /// What one node supports.
     pub fn of_node(supports: &crate::documents::Supports) -> Self {
         Self { state_machine: supports.state_machine, features: supports.features.clone() }
-    }
-
-    fn of(includes: fn(Feature) -> bool) -> Self {
-        let features = Feature::ALL.iter().copied().filter(|feature| includes(*feature));
-        Self {
-            state_machine: features.clone().filter_map(Feature::version).max().unwrap_or_default(),
-            features: features.filter_map(Feature::name).map(str::to_owned).collect(),
-        }
     }
 
     fn and(&self, other: &Self) -> Self {

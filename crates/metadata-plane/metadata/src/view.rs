@@ -24,9 +24,9 @@ pub struct View {
 }
 
 impl View {
-    /// The active version of the state machine, or the first one while the cluster is unknown.
+    /// The active version of the state machine, or the floor while the cluster is unknown.
     pub fn state_machine_in_force(&self) -> u32 {
-        self.cluster.as_ref().map_or(1, |cluster| cluster.state_machine_in_force())
+        self.cluster.as_ref().map_or(Feature::FLOOR, |cluster| cluster.state_machine_in_force())
     }
 
     /// Whether all nodes are known to support a feature.

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use abide_log_server::StoreError as LogServerError;
 use abide_metadata::{JoinError, Quarantine, ServerFailure, StartError};
-use abide_node_member::Exclusion;
+use abide_node_member::{Exclusion, OlderMember};
 use abide_node_status::ports::BindError;
 use abide_partition_store::OpenError as PartitionStoreError;
 use abide_types::NodeId;
@@ -165,6 +165,9 @@ pub enum NodeError {
         /// The missing feature.
         required: String,
     },
+    /// A member runs a release from which the cluster cannot roll.
+    #[error(transparent)]
+    OlderMember(#[from] OlderMember),
     /// The data on disk was prepared for the next start. The service manager restarts the process.
     #[error("restart required: {0}")]
     RestartRequired(String),

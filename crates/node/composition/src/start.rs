@@ -119,7 +119,7 @@ pub(crate) async fn start(
         on_exclusion: Arc::new(move |exclusion| fatal.send(exclusion.into())),
         background: running.background.clone(),
     };
-    let engine = abide_node_member::start(parts).await;
+    let engine = abide_node_member::start(parts).await?;
     let member = running.member();
     // All handlers are registered, so other nodes may connect now.
     fabric_slot.send_replace(Some(Arc::clone(&member.fabric)));

@@ -5,12 +5,15 @@
 //! or thread. Start at [`start()`].
 
 mod background;
+mod floor;
 mod hand_over;
+mod header_key;
 mod parts;
 mod start;
 mod stop;
 
 pub use background::membership::{Exclusion, check_membership, supports};
+pub use floor::OlderMember;
 pub use parts::{Options, Parts, Storage, controller_options};
 pub use start::{Engine, join, start};
 pub use stop::stop;

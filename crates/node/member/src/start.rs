@@ -24,9 +24,9 @@ use futures::future::BoxFuture;
 use tokio::sync::watch;
 
 use crate::background::instances::RegisteredInstances;
-use crate::background::{
-    header_key, history, membership, peers, replica_reports, runners, schema_layout, schema_watch,
-};
+use crate::background::{history, membership, peers, replica_reports, runners, schema_layout, schema_watch};
+use crate::floor::{self, OlderMember};
+use crate::header_key;
 use crate::parts::{Parts, controller_options};
 
 /// The parts that the ingress and the admin API use.
@@ -57,22 +57,38 @@ pub fn join(state: &NodeState, data_fingerprint: Option<u64>) -> BoxFuture<'_, R
 
 /// Starts the partitions and the background tasks of a node. Afterwards, all handlers are registered, so the caller may
 /// accept the connections of other nodes.
-pub async fn start(parts: Parts) -> Engine {
+///
+/// # Errors
+/// A member runs an older release than the last one. This node has then written nothing that such a release cannot read.
+pub async fn start(parts: Parts) -> Result<Engine, OlderMember> {
     let recovery = membership::watch_recovery(parts.metadata.superseded(), Arc::clone(&parts.on_exclusion));
     tokio::spawn(guard("recovery watch", recovery));
-    let member = parts.state.member.get_or_init(|| parts.member());
+    let fabric = parts.fabric();
+    floor::reach(&parts.metadata, &fabric).await?;
+    parts.use_current_formats();
+    let member = parts.state.member.get_or_init(|| parts.member(fabric));
     parts.start_scrubber(member);
     let engine = parts.start_engine(member).await;
     parts.follow_ramps(&engine);
     parts.start_background(member);
-    engine
+    Ok(engine)
 }
 
 impl Parts {
-    fn member(&self) -> Member {
+    fn fabric(&self) -> Arc<Fabric> {
         let joined = self.joined;
         let identity = Identity { fingerprint: joined.fingerprint, node: joined.node, generation: joined.generation };
-        let fabric = Fabric::new(identity, self.options.fabric.clone());
+        Fabric::new(identity, self.options.fabric.clone())
+    }
+
+    /// The databases open before the join. Until the floor, they write only what the release of their data can read.
+    fn use_current_formats(&self) {
+        if let Some(server) = &self.storage.log_server {
+            server.use_current_format();
+        }
+    }
+
+    fn member(&self, fabric: Arc<Fabric>) -> Member {
         let log = self.connect_log(&fabric);
         fabric.register(Service::Cluster, PeerService::new(&self.state));
         let controller = ControllerParts {
@@ -81,7 +97,7 @@ impl Parts {
             peers: Arc::clone(&fabric),
         };
         Member {
-            joined,
+            joined: self.joined,
             metadata: self.metadata.clone(),
             fabric,
             controller: Controller::start(controller, controller_options(&self.state.config)),
@@ -140,10 +156,8 @@ impl Parts {
         let invoker = Arc::new(Invoker::new(invoker, schema.clone()));
         invoker.forward_orphans(Arc::clone(&member.fabric), holder);
         member.invoker.get_or_init(|| Arc::clone(&invoker));
-        let partitions = self.partition_count().await;
-        header_key::prepare(&self.metadata, &cipher).await;
-        let follow = header_key::follow(self.metadata.clone(), cipher, self.background.clone());
-        tokio::spawn(guard("header key", follow));
+        let partitions = self.metadata.view().cluster.as_ref().map_or(0, |cluster| cluster.partitions);
+        header_key::load(&self.metadata, &cipher).await;
 
         let attempts = (self.options.attempts)(Arc::clone(&invoker));
         let worker = self.storage.stores.clone().map(|stores| (stores, attempts));
@@ -162,13 +176,6 @@ impl Parts {
         let follow = runners::follow(Arc::clone(&router), node, self.metadata.clone(), schema.clone());
         self.spawn_until_stopped("runners", follow);
         router
-    }
-
-    /// Waits for the cluster document, which may arrive shortly after the join.
-    async fn partition_count(&self) -> u16 {
-        let mut views = self.metadata.watch();
-        let view = views.wait_for(|view| view.cluster.is_some()).await;
-        view.ok().and_then(|view| view.cluster.as_ref().map(|cluster| cluster.partitions)).unwrap_or(0)
     }
 
     fn dependencies(&self, member: &Member, schema: &watch::Receiver<Arc<Schema>>, partitions: u16) -> Dependencies {

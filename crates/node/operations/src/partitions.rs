@@ -5,9 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use abide_metadata::{
-    ClusterDocument, Metadata, NodeState, PartitionEntry, PartitionRule, PartitionRules, PartitionTable,
-};
+use abide_metadata::{Metadata, NodeState, PartitionEntry, PartitionRule, PartitionRules, PartitionTable};
 use abide_node_status::replicas::MAX_SETTLED_LAG_RECORDS;
 use abide_rpc::proto::cluster::ReplicaStatus;
 use abide_rpc::proto::operations::change_rules::Change;
@@ -135,7 +133,6 @@ fn plan_reassignment(
     let placement = PlacementRequest {
         leader: leader.and_then(|node| incarnation(cluster, node)),
         replicas: replicas.into_iter().collect(),
-        cluster: &cluster.document,
     };
     let mut after = cluster.clone();
     let changed = placement.apply_to_all(&partitions, Arc::make_mut(&mut after.table))?;
@@ -151,14 +148,13 @@ fn plan_reassignment(
 }
 
 /// The requested placement, which applies to each partition of the request.
-struct PlacementRequest<'a> {
+struct PlacementRequest {
     leader: Option<NodeIncarnation>,
     /// Empty if the replicas do not change.
     replicas: Vec<NodeId>,
-    cluster: &'a ClusterDocument,
 }
 
-impl PlacementRequest<'_> {
+impl PlacementRequest {
     /// Starts the next epoch of each partition.
     fn apply_to_all(
         &self,
@@ -181,7 +177,7 @@ impl PlacementRequest<'_> {
     /// Starts the next epoch of one partition.
     fn apply(&self, partition: PartitionId, entry: &mut PartitionEntry) -> Result<(), OperationError> {
         if !self.replicas.is_empty() {
-            entry.begin_move(&self.replicas, self.cluster);
+            entry.begin_move(&self.replicas);
         }
         if let Some(leader) = self.leader {
             if !target_replicas(entry).contains(&leader.node) {
@@ -297,11 +293,7 @@ mod tests {
             replicas: nodes(&[1, 2, 3]),
             ..PartitionEntry::default()
         };
-        let placement = PlacementRequest {
-            leader: leader.map(incarnation),
-            replicas: nodes(replicas),
-            cluster: &ClusterDocument::default(),
-        };
+        let placement = PlacementRequest { leader: leader.map(incarnation), replicas: nodes(replicas) };
         placement.apply(PartitionId(0), &mut entry).map(|()| entry)
     }
 

@@ -67,12 +67,17 @@ pub async fn describe_members(member: &Member, with_load: bool) -> NodeStatuses 
     let view = member.metadata.view();
     let nodes: Vec<NodeId> = view.nodes.members().map(|(node, _)| node).collect();
     drop(view);
+    describe_nodes(&member.fabric, nodes, with_load).await
+}
+
+/// Asks some nodes for their status.
+pub async fn describe_nodes(fabric: &Arc<Fabric>, nodes: Vec<NodeId>, with_load: bool) -> NodeStatuses {
     let describe = call::Body::Describe(DescribeNode { with_load });
     let status = |answer| match answer {
         answer::Body::Node(status) => Some(status),
         _ => None,
     };
-    call_all(&member.fabric, nodes, describe, status).await
+    call_all(fabric, nodes, describe, status).await
 }
 
 /// Lets nodes delete the stores that they have set aside.

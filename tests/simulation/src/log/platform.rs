@@ -40,12 +40,10 @@ pub(crate) fn options(disk: &Disk, process: &Process, random: &Arc<Random>, cras
     }
 }
 
-/// Lets a server write the formats of a random version.
+/// Lets most servers write the current format. The others are still below the floor.
 pub(crate) fn use_formats(server: &LogServer, random: &Random) {
-    match random.index(10) {
-        0 | 1 => {}
-        2 => server.salt_wal(),
-        _ => server.seal_wal(),
+    if random.index(10) >= 2 {
+        server.use_current_format();
     }
 }
 

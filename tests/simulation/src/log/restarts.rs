@@ -70,7 +70,7 @@ pub async fn run(world: World, crashes: &[u32]) -> Result<(), Violation> {
 async fn program(options: LogServerOptions, progress: Arc<Progress>) -> Result<(), Violation> {
     let started = LogServer::start(Path::new("/log"), options).await;
     let server = started.map_err(|error| Violation(error_chain(&error)))?;
-    server.seal_wal();
+    server.use_current_format();
     let next = progress.acknowledged.load(Ordering::Relaxed) + 1;
     check_all(&server, &progress).await?;
     for lsn in next..next + RECORDS {

@@ -59,7 +59,7 @@ pub(super) fn run(
                 settings: Arc::clone(&settings),
                 streams: streams.clone(),
                 ingress: Ingress::default(),
-                attempts: Attempts::new(checks.clone(), visits.clone(), &settings),
+                attempts: Attempts::new(checks.clone(), visits.clone()),
                 visits,
                 directory: directory.path().to_owned(),
             }
@@ -129,7 +129,7 @@ impl Parts {
     /// Stores the schema and the rules, and waits until all nodes know them and the version of the state machine.
     fn prepare(&self, cluster: &mut ControlPlane) -> Result<(), Violation> {
         cluster.settle(RECOVERY_MAX)?;
-        let rules = catalogue::rules(self.settings()).to_json();
+        let rules = catalogue::rules().to_json();
         let schema = self.surroundings.schema.to_json();
         cluster.operate(0, |metadata| async move {
             loop {

@@ -71,8 +71,7 @@ fn check(parts: &Parts, visits: &[Visit], failovers: &[Instant]) -> Result<(), S
     let mut runs = 0;
     for (visit, next) in visits.iter().zip(visits.iter().skip(1)) {
         let mut later = failovers.iter().filter(|at| visit.at <= **at + slack);
-        let is_stored = visit.has_run && settings.stores_failures();
-        if later.any(|at| *at <= visit.at + slack || !is_stored) {
+        if later.any(|at| *at <= visit.at + slack || !visit.has_run) {
             continue;
         }
         attempts += 1;

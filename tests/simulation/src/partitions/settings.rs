@@ -12,11 +12,6 @@ use abide_types::{Feature, PartitionId, Role};
 
 use crate::random::Random;
 
-/// The earlier versions of the state machine.
-const OLD_VERSIONS: [u32; 8] = [2, 3, 4, 5, 6, 7, 8, 9];
-/// Each replaces the drawn version for every ninth seed. A longer list would change the version of most seeds.
-const LAST_OLD_VERSIONS: [u32; 3] = [10, 11, 12];
-
 /// The size of a cluster and the options of its nodes and services.
 #[derive(Debug, Clone)]
 pub struct Settings {
@@ -75,8 +70,7 @@ impl Settings {
     pub fn new(seed: u64) -> Self {
         let random = Random::new(seed, "settings");
         let has_snapshots = random.chance(0.15);
-        let old_version = random.chance(0.15).then(|| random.one_of(OLD_VERSIONS));
-        let old_version = old_version.map(|drawn| LAST_OLD_VERSIONS.get(seed as usize % 9).copied().unwrap_or(drawn));
+        let old_version = random.chance(0.15).then_some(Feature::FLOOR);
         Self {
             seed,
             nodes: random.one_of([3, 3, 3, 3, 3, 4, 4, 5]),
@@ -234,16 +228,6 @@ impl Settings {
 
     pub(super) fn partition_ids(&self) -> impl Iterator<Item = PartitionId> + use<> {
         (0..self.partitions).map(PartitionId)
-    }
-
-    /// Whether the first version has schedules, instances, rates and state that expires.
-    pub(super) fn has_all_jobs(&self) -> bool {
-        self.old_version.is_none_or(|version| Feature::Rules.is_in(version))
-    }
-
-    /// Whether a new leader continues the counts and the back-offs of all invocations.
-    pub(super) fn stores_failures(&self) -> bool {
-        self.old_version.is_none_or(|version| Feature::StoredRetries.is_in(version))
     }
 
     /// How long records are kept after a snapshot. The delay is only for replicas that are left behind.

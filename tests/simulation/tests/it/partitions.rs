@@ -28,11 +28,9 @@ fn all_work_is_done_once_and_the_cluster_recovers() {
 }
 
 #[test]
-fn the_seeds_begin_with_each_earlier_version() {
-    for version in 2..abide_state_machine::VERSION {
-        let mut seeds = (0..SEEDS).map(Settings::new);
-        assert!(seeds.any(|settings| settings.old_version == Some(version)), "{version}");
-    }
+fn some_seeds_begin_with_the_version_of_the_last_release() {
+    let mut seeds = (0..SEEDS).map(Settings::new);
+    assert!(seeds.any(|settings| settings.old_version == Some(abide_state_machine::VERSION - 1)));
 }
 
 #[test]

@@ -24,7 +24,7 @@ fn payload(lsn: u64) -> Vec<u8> {
 async fn filled(seals: bool) -> Cluster {
     let mut cluster = Cluster::new();
     for node in (1..=3).filter(|_| seals) {
-        cluster.server(node).seal_wal();
+        cluster.server(node).use_current_format();
         fill_first_files(cluster.server(node));
     }
     cluster.store(1, (1..=RECORDS).map(payload)).await;

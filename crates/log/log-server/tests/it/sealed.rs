@@ -42,7 +42,6 @@ impl Node {
         let directory = tempfile::tempdir().unwrap();
         let node = Self { directory, counts };
         let server = node.start_unsealed();
-        server.salt_wal();
         for (lsn, bytes, trimmed) in [(1, 507 * KIB, 0), (2, 507 * KIB, 0), (3, 8, 4)] {
             append(&server, PartitionId(9), lsn, bytes, trimmed);
         }
@@ -65,7 +64,7 @@ impl Node {
 
     fn start(&self) -> Arc<LogServer> {
         let server = self.start_unsealed();
-        server.seal_wal();
+        server.use_current_format();
         server
     }
 

@@ -25,7 +25,7 @@ fn options() -> LogServerOptions {
 
 fn open(directory: &Path) -> Arc<LogServer> {
     let server = LogServer::open(directory, options()).unwrap();
-    server.seal_wal();
+    server.use_current_format();
     server
 }
 

@@ -17,16 +17,9 @@ use super::*;
 use crate::cluster::{ClusterNode, Health, Rule, Unfit};
 
 /// A simulated cluster that applies its plans.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct TestCluster {
     cluster: Cluster,
-}
-
-impl Default for TestCluster {
-    fn default() -> Self {
-        let cluster = Cluster { has_learners: true, ..Cluster::default() };
-        Self { cluster }
-    }
 }
 
 fn id(node: u32) -> NodeId {
@@ -34,6 +27,16 @@ fn id(node: u32) -> NodeId {
 }
 
 impl TestCluster {
+    /// Puts the first partition into a joint epoch: the nodes of `goal` vote together with its replicas.
+    fn enter_joint_epoch(&mut self, goal: &[u32], write_quorum: usize) {
+        let placement = self.cluster.table.get_mut(&PartitionId(0)).unwrap();
+        placement.next = goal.iter().copied().map(id).collect();
+        let voters: BTreeSet<NodeId> = placement.replicas.iter().chain(&placement.next).copied().collect();
+        placement.replicas = voters.into_iter().collect();
+        placement.write_quorum = write_quorum;
+        placement.epoch = placement.epoch.next();
+    }
+
     fn new(partitions: u16, nodes: u32) -> Self {
         let mut test = Self::default();
         test.cluster.partitions = partitions;
@@ -432,22 +435,19 @@ fn a_growing_cluster_adds_replicas_before_it_removes_any() {
 
 #[test]
 fn a_change_toward_one_replica_survives_the_failure_of_a_node() {
-    for has_learners in [false, true] {
-        let mut test = TestCluster::new(1, 3);
-        test.cluster.has_learners = has_learners;
+    let mut test = TestCluster::new(1, 3);
+    test.step();
+    test.cluster.behind.insert((PartitionId(0), id(3)));
+    test.member(1).eligible = false;
+    test.member(2).eligible = false;
+    let quorum = |test: &mut TestCluster| {
         test.step();
-        test.cluster.behind.insert((PartitionId(0), id(3)));
-        test.member(1).eligible = false;
-        test.member(2).eligible = false;
-        let quorum = |test: &mut TestCluster| {
-            test.step();
-            let placement = &test.cluster.table[&PartitionId(0)];
-            (placement.replicas.len(), placement.write_quorum)
-        };
-        assert_eq!(quorum(&mut test), (3, 2));
-        test.cluster.behind.clear();
-        assert_eq!(quorum(&mut test), (1, 1));
-    }
+        let placement = &test.cluster.table[&PartitionId(0)];
+        (placement.replicas.len(), placement.write_quorum)
+    };
+    assert_eq!(quorum(&mut test), (3, 2));
+    test.cluster.behind.clear();
+    assert_eq!(quorum(&mut test), (1, 1));
 }
 
 #[test]

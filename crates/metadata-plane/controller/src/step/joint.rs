@@ -2,8 +2,7 @@
 //! vote. In the second, only the replicas of the goal do.
 //!
 //! During such a move, a partition depends on its new replicas although they are incomplete. The controller therefore
-//! uses it only while some node does not support learners, and for a partition that has stopped. Start at
-//! [`Steps::joint`].
+//! uses it only for a partition that has stopped. Start at [`Steps::joint`].
 
 use std::collections::BTreeSet;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_rpc::proto::metadata as pb;
-use abide_types::{Feature, Generation, NodeId, ServiceKeys, Timestamp};
+use abide_types::{Generation, NodeId, ServiceKeys, Timestamp};
 use openraft::EmptyNode;
 use openraft::async_runtime::WatchReceiver;
 
@@ -197,17 +197,13 @@ fn first_documents(core: &Core, spec: &pb::ProvisionSpec) -> Txn {
     let small = |number: u32| u8::try_from(number).unwrap_or(u8::MAX);
     let partitions = u16::try_from(spec.partitions).unwrap_or(u16::MAX);
     let has_many_keys = service_keys(partitions, &spec.documents) == ServiceKeys::Many;
-    // Older programs do not know the larger set of service keys, and would derive different invocation IDs. Starting at
-    // this version of the state machine keeps them from joining.
-    let state_machine = Feature::Spread.version().filter(|_| has_many_keys);
     let now = Timestamp::from_system(abide_clock::time_of_day());
-    let cluster = ClusterDocument {
+    let mut cluster = ClusterDocument {
         version: 0,
         restored_at: if spec.documents.is_empty() { 0 } else { now.0 },
         name: spec.cluster_name.clone(),
         fingerprint: spec.fingerprint,
         partitions,
-        state_machine: state_machine.unwrap_or(0),
         replication: Replication {
             replicas: small(spec.replicas),
             write_quorum: small(spec.write_quorum),
@@ -216,6 +212,7 @@ fn first_documents(core: &Core, spec: &pb::ProvisionSpec) -> Txn {
         },
         ..ClusterDocument::default()
     };
+    cluster.raise_to_floor();
     let description = &core.description;
     let mut nodes = Nodes { next_id: FIRST.0 + 1, ..Nodes::default() };
     nodes.nodes.insert(

@@ -2,12 +2,11 @@
 
 use std::path::Path;
 
-use abide_metadata::{ClusterDocument, ProvisionSettings, Txn};
-use abide_types::Feature;
+use abide_metadata::ProvisionSettings;
 use rocksdb::DB;
 use tempfile::TempDir;
 
-use crate::cluster::{Node, options, port, soon};
+use crate::cluster::{Node, options, port};
 
 /// Starts a cluster of one server.
 async fn start(directory: &Path) -> Node {
@@ -23,24 +22,17 @@ fn format_in(directory: &Path) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn the_disk_format_changes_when_the_cluster_enables_it() {
+async fn a_new_cluster_begins_at_the_floor_and_with_its_disk_format() {
     let directory = TempDir::new().unwrap();
     let node = start(directory.path()).await;
-    node.join().await;
-    node.shutdown().await;
-    assert_eq!(format_in(directory.path()), "abide metadata 1");
-
-    let node = start(directory.path()).await;
     let (client, _) = node.join().await;
-    let mut cluster = ClusterDocument::clone(client.view().cluster.as_ref().unwrap());
-    cluster.features.extend(Feature::MetadataBincode.name().map(str::to_owned));
-    soon("commit", client.commit(Txn::new().replace(&cluster))).await.unwrap();
+    let cluster = client.view().cluster.clone().unwrap();
+    assert!(cluster.has_reached_floor());
     node.shutdown().await;
     assert_eq!(format_in(directory.path()), "abide metadata 2");
 
-    // The log now contains entries of both formats.
+    // The log has entries of both formats.
     let node = start(directory.path()).await;
     let (client, _) = node.join().await;
-    let view = client.view();
-    assert_eq!(view.cluster.as_ref().unwrap().features, cluster.features);
+    assert_eq!(client.view().cluster.as_ref().unwrap().features, cluster.features);
 }

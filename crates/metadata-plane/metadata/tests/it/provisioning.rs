@@ -38,7 +38,7 @@ async fn three_nodes_provision_a_cluster_automatically() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_large_cluster_has_many_partition_keys_and_needs_programs_that_know_them() {
+async fn a_large_cluster_has_many_partition_keys() {
     let ports = ports::<1>().await;
     let seeds = addresses(&ports);
     let [port] = ports;
@@ -50,7 +50,6 @@ async fn a_large_cluster_has_many_partition_keys_and_needs_programs_that_know_th
     let ((metadata, _), provisioned) = tokio::join!(node.join(), provisioning);
     provisioned.unwrap();
     assert_eq!(metadata.view().service_keys(), ServiceKeys::Many);
-    assert_eq!(metadata.view().state_machine_in_force(), 7);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]

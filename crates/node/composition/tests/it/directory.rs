@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use abide_config::Config;
 use abide_metadata::{
-    ClusterDocument, MetadataOptions, MetadataServer, NodeDescription, NodeEntry, ProvisionSettings, Supports, Txn,
+    ClusterDocument, MetadataOptions, MetadataServer, NodeDescription, NodeEntry, ProvisionSettings, Txn,
 };
 use abide_node::{LogFilter, Node, NodeError};
 use abide_types::{NodeId, Role};
@@ -61,8 +61,8 @@ impl Directory {
         self.provision_with_peer(change, None).await
     }
 
-    /// If `peer` is given, the cluster gets a second member, which supports these formats and never runs.
-    pub async fn provision_with_peer(&self, change: impl FnOnce(&mut ClusterDocument), peer: Option<Supports>) -> u64 {
+    /// If `peer` is given, the cluster gets a second member, which listens at that address.
+    pub async fn provision_with_peer(&self, change: impl FnOnce(&mut ClusterDocument), peer: Option<String>) -> u64 {
         let node = NodeDescription {
             cluster_name: self.config.cluster_name.clone(),
             name: self.config.node_name.clone(),
@@ -78,10 +78,10 @@ impl Directory {
         let mut cluster = metadata.view().cluster.as_deref().cloned().unwrap();
         change(&mut cluster);
         metadata.commit(Txn::new().replace(&cluster)).await.unwrap();
-        if let Some(supports) = peer {
+        if let Some(address) = peer {
             let mut nodes = metadata.view().nodes.as_ref().clone();
             let own = nodes.nodes[&joined.node].clone();
-            let entry = NodeEntry { name: "node2".to_owned(), roles: vec![Role::Admin], directory: 2, supports, ..own };
+            let entry = NodeEntry { name: "node2".to_owned(), roles: vec![Role::Admin], directory: 2, address, ..own };
             nodes.nodes.insert(NodeId(nodes.next_id), entry);
             nodes.next_id += 1;
             metadata.commit(Txn::new().replace(&nodes)).await.unwrap();

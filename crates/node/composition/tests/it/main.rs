@@ -6,5 +6,6 @@ mod alone;
 mod data_directory;
 mod directory;
 mod exclusions;
+mod floor;
 mod log_server;
 mod supervision;

@@ -3,19 +3,16 @@
 //! The entry lists the features that this version supports. The node stops when the entry is removed or belongs to
 //! a later start, or when the cluster requires a feature that it lacks. Start at [`run`].
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::sleep;
-use abide_metadata::{NodeState as MembershipState, Nodes, Supports, View};
+use abide_metadata::{Formats, NodeState as MembershipState, Nodes, Supports, View};
 use abide_node_operations::commit;
 use abide_node_status::state::{Member, NodeState};
-use abide_processor::STATE_MACHINE_VERSION;
-use abide_types::{Feature, NodeId, NodeIncarnation};
+use abide_types::{NodeId, NodeIncarnation};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
-
-use super::formats;
 
 /// Pause after a failed attempt to write the entry.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -55,7 +52,6 @@ pub(crate) async fn run(
             on_exclusion(exclusion);
             return stop.cancelled().await;
         }
-        use_features(&view, member);
         let failed = is_outdated(&view, member, &supports) && !update_entry(member, &supports).await;
         tokio::select! {
             () = stop.cancelled() => return,
@@ -97,18 +93,7 @@ pub fn check_membership(view: &View, own: NodeIncarnation, supports: &Supports) 
     Some(Exclusion::TooOld(format!("the feature '{unknown}'")))
 }
 
-/// Starts to write the formats that the cluster has enabled.
-fn use_features(view: &View, member: &Member) {
-    if let Some(server) = &member.log_server {
-        formats::allow_in_log(view, server);
-    }
-    if let Some(stores) = member.stores.as_ref().and_then(Weak::upgrade) {
-        formats::allow_in_partitions(view, &stores);
-    }
-}
-
-/// Whether the entry lacks the features of this version. Nodes of earlier versions drop the list whenever they write
-/// the document.
+/// Whether the entry lacks the features of this version, as it does after each join.
 fn is_outdated(view: &View, member: &Member, supports: &Supports) -> bool {
     let entry = view.nodes.nodes.get(&member.joined.node);
     entry.is_some_and(|entry| entry.generation == member.joined.generation && entry.supports != *supports)
@@ -116,11 +101,8 @@ fn is_outdated(view: &View, member: &Member, supports: &Supports) -> bool {
 
 /// The formats that this program supports.
 pub fn supports() -> Supports {
-    Supports {
-        program: env!("CARGO_PKG_VERSION").to_owned(),
-        state_machine: STATE_MACHINE_VERSION,
-        features: Feature::names().map(str::to_owned).collect(),
-    }
+    let Formats { state_machine, features } = Formats::latest();
+    Supports { program: env!("CARGO_PKG_VERSION").to_owned(), state_machine, features }
 }
 
 /// Returns whether the entry is up to date.

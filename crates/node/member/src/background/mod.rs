@@ -1,7 +1,5 @@
 //! Tasks that run as long as the node: they follow the metadata and report to other nodes.
 
-mod formats;
-pub(crate) mod header_key;
 pub(crate) mod history;
 pub(crate) mod instances;
 pub(crate) mod membership;

@@ -16,7 +16,7 @@ pub(crate) async fn follow(metadata: Metadata, fabric: Arc<Fabric>, stop: Cancel
         let nodes = Arc::clone(&views.borrow_and_update().nodes);
         if applied != Some(nodes.version) {
             applied = Some(nodes.version);
-            fabric.set_peers(peers(&nodes));
+            fabric.set_peers(of(&nodes));
         }
         tokio::select! {
             () = stop.cancelled() => return,
@@ -25,7 +25,8 @@ pub(crate) async fn follow(metadata: Metadata, fabric: Arc<Fabric>, stop: Cancel
     }
 }
 
-fn peers(nodes: &Nodes) -> BTreeMap<NodeId, Peer> {
+/// The addresses and generations of all members.
+pub(crate) fn of(nodes: &Nodes) -> BTreeMap<NodeId, Peer> {
     let peer =
         |entry: &abide_metadata::NodeEntry| Peer { address: entry.address.clone(), generation: entry.generation };
     nodes.members().map(|(node, entry)| (node, peer(entry))).collect()

@@ -6,7 +6,7 @@ use abide_dial_in::{Router, Signer};
 use abide_metadata::{Metadata, View, keys};
 use abide_rpc::Peer;
 use abide_schema::Schema;
-use abide_types::{Feature, NodeId};
+use abide_types::NodeId;
 use tokio::sync::watch;
 
 /// Runs until the node stops.
@@ -36,9 +36,8 @@ fn register(router: &Router, schema: &Schema) {
     router.set_registered(schema.handlers_of_runners(), headers.collect());
 }
 
-/// Older nodes cannot serve this router, so it has neither peers nor a key until all have the feature.
 fn apply(router: &Router, own: NodeId, view: &View) {
-    let Some(secret) = view.raw(keys::HEADER_KEY).filter(|_| view.has(Feature::DialIn)) else {
+    let Some(secret) = view.raw(keys::HEADER_KEY) else {
         return;
     };
     router.holder().enable(|| Signer::derived_from(&secret.value));

@@ -12,8 +12,6 @@ use bytes::Bytes;
 pub fn secret_headers(key: u8) -> SecretHeaders {
     let cipher = HeaderCipher::default();
     assert!(cipher.set_key(&[key; KEY_BYTES]));
-    cipher.enable();
-    cipher.enable_for_calls();
     SecretHeaders::new(&["authorization".to_owned()], Arc::new(cipher))
 }
 

@@ -47,7 +47,7 @@ impl Staging {
         let surroundings = Surroundings {
             streams: cluster.separate_streams(),
             ingress: Ingress::default(),
-            attempts: Attempts::new(checks.clone(), visits.clone(), parts.settings()),
+            attempts: Attempts::new(checks.clone(), visits.clone()),
             visits: visits.clone(),
             directory: parts.surroundings.directory.join("staging"),
             ..parts.surroundings.clone()

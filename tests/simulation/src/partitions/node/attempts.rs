@@ -23,7 +23,6 @@ use crate::control::checks::Checks;
 use crate::partitions::services::catalogue::{
     BACK_OFF, CONCURRENCY, NESTED_CONCURRENCY, RATE, always_fails, limit_key,
 };
-use crate::partitions::settings::Settings;
 use crate::partitions::visits::{ATTEMPTS_MAX, Visits};
 
 /// The journal of `Climber` has this many entries when its step is stored: the input, the step and its result.
@@ -35,8 +34,6 @@ pub(crate) struct Attempts {
     state: Arc<Mutex<State>>,
     checks: Checks,
     visits: Visits,
-    /// The failures of an invocation that a change of the leader can lose.
-    lost_max: u32,
 }
 
 #[derive(Default)]
@@ -60,9 +57,8 @@ struct State {
 type LeaderId = usize;
 
 impl Attempts {
-    pub(crate) fn new(checks: Checks, visits: Visits, settings: &Settings) -> Self {
-        let lost_max = if settings.stores_failures() { 1 } else { ATTEMPTS_MAX };
-        Self { state: Arc::default(), checks, visits, lost_max }
+    pub(crate) fn new(checks: Checks, visits: Visits) -> Self {
+        Self { state: Arc::default(), checks, visits }
     }
 
     /// Passes the attempts of a node's leaders to its invoker. The effects of programs arrive after `lag`.
@@ -87,7 +83,7 @@ impl Attempts {
         let service = &attempt.target.service;
         let mut state = self.state.lock();
         if always_fails(service) && state.last_leaders.insert(id, leader).is_some_and(|last| last != leader) {
-            self.visits.excuse(id, self.lost_max);
+            self.visits.excuse_one(id);
         }
         if service == "Climber" && attempt.journal.len() >= CLIMBED_ENTRIES {
             let attempts = state.climbed.entry(id).or_default();

@@ -10,8 +10,7 @@ use abide_log_server::{LogServer, StoreError};
 use abide_metadata::Supports;
 use abide_node_member::{Options, Parts, Storage};
 use abide_node_status::state::Phase;
-use abide_probe::flaw::{self, Flaw};
-use abide_types::{Feature, Role, error_chain};
+use abide_types::{Role, error_chain};
 use futures::FutureExt as _;
 use futures::future::OptionFuture;
 use tokio::sync::Notify;
@@ -29,8 +28,6 @@ use crate::process::Process;
 const RESTART_AFTER: Duration = Duration::from_millis(100);
 /// The time between two checks of the free space, as in a real node.
 const SPACE_INTERVAL: Duration = Duration::from_secs(3);
-/// A node with an earlier version of the state machine announces no features.
-const FEATURES_SINCE: u32 = 9;
 
 /// A node that has joined the cluster.
 pub(super) struct Composition {
@@ -116,7 +113,7 @@ impl Composition {
             }),
             background: background.clone(),
         };
-        let engine = abide_node_member::start(parts).boxed().await;
+        let engine = abide_node_member::start(parts).boxed().await.expect("all nodes run this program");
         let member = state.member.get().expect("the member has started");
         self.machine.running.lock().partitions = Some(Arc::clone(&engine.processors));
         state.enter(Phase::Alive);
@@ -158,7 +155,7 @@ impl Composition {
             invoker: InvokerOptions { dialer: Some(dialer), ..settings.invoker.clone() },
             processor: settings.processor.clone(),
             schema_defaults: surroundings.schema.defaults().clone(),
-            supports: supports(*self.machine.version.lock()),
+            supports: Supports { state_machine: *self.machine.version.lock(), ..abide_node_member::supports() },
             // Discoveries do not use the simulated network.
             contact: |_, _| Box::pin(async { Ok(()) }),
             log_transport: WeakTransport::of,
@@ -176,17 +173,4 @@ async fn watch_space(log_server: Option<&LogServer>) {
             server.room_for_deletions();
         }
     }
-}
-
-/// What a node with this version of the state machine announces.
-fn supports(version: u32) -> Supports {
-    let mut supports = Supports { state_machine: version, ..abide_node_member::supports() };
-    if version < FEATURES_SINCE {
-        supports.features.clear();
-    }
-    // Both defects were possible before a cluster had learners.
-    if [Flaw::IncompleteCopyVotes, Flaw::WaitIgnoresCopies].into_iter().any(flaw::is_planted) {
-        supports.features.retain(|name| Feature::Learners.name() != Some(name));
-    }
-    supports
 }

@@ -125,18 +125,16 @@ pub(crate) fn with_checkout(schema: &Schema, settings: &Settings, version: u32) 
     registered.expect("the version is valid").0
 }
 
-/// The rules of `Scoped` and, if all nodes support such rules, of `Limited` and `Nested`.
-pub(crate) fn rules(settings: &Settings) -> RuleBook {
+/// The rules of `Scoped`, `Limited` and `Nested`.
+pub(crate) fn rules() -> RuleBook {
     let concurrency = Limits { concurrency: NonZeroU32::new(CONCURRENCY), ..Limits::default() };
     let mut rules = vec![(SCOPE.to_owned(), concurrency.clone())];
-    if settings.has_all_jobs() {
-        let limits =
-            Limits { rate: format!("{}/second", RATE.0).parse().ok(), burst: NonZeroU32::new(RATE.1), ..concurrency };
-        rules.push(("service:Limited".to_owned(), limits));
-        for (depth, concurrency) in NESTED_CONCURRENCY.into_iter().enumerate() {
-            let limits = Limits { concurrency: NonZeroU32::new(concurrency), ..Limits::default() };
-            rules.push((NESTED_SCOPE.to_owned() + &"/*".repeat(depth), limits));
-        }
+    let limits =
+        Limits { rate: format!("{}/second", RATE.0).parse().ok(), burst: NonZeroU32::new(RATE.1), ..concurrency };
+    rules.push(("service:Limited".to_owned(), limits));
+    for (depth, concurrency) in NESTED_CONCURRENCY.into_iter().enumerate() {
+        let limits = Limits { concurrency: NonZeroU32::new(concurrency), ..Limits::default() };
+        rules.push((NESTED_SCOPE.to_owned() + &"/*".repeat(depth), limits));
     }
     let changes = rules.into_iter().map(|(pattern, limits)| RuleChange {
         pattern: pattern.parse().expect("the pattern is constant"),

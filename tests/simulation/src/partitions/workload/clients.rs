@@ -45,8 +45,6 @@ pub(crate) struct Clients(Arc<Inner>);
 struct Inner {
     tools: Tools,
     random: Random,
-    has_all_jobs: bool,
-    is_latest: bool,
     state: Mutex<State>,
 }
 
@@ -76,8 +74,6 @@ impl Clients {
         Self(Arc::new(Inner {
             tools: Tools { api, ledger, attempts },
             random: Random::new(settings.seed, "jobs"),
-            has_all_jobs: settings.has_all_jobs(),
-            is_latest: settings.old_version.is_none(),
             state: Mutex::new(State {
                 traffic: Traffic::Paused,
                 runtime: None,
@@ -96,9 +92,7 @@ impl Clients {
     /// Begins jobs at the current traffic.
     pub(crate) async fn run(self) {
         self.0.state.lock().runtime = Some(Handle::current());
-        if self.0.has_all_jobs {
-            tokio::spawn(self.clone().register_instances());
-        }
+        tokio::spawn(self.clone().register_instances());
         let random = &self.0.random;
         let ledger = &self.0.tools.ledger;
         loop {
@@ -112,11 +106,11 @@ impl Clients {
             if begins && state.running.len() < JOBS_MAX {
                 let next_token = &|| ledger.next_token();
                 let job = match random.index(32) {
-                    0 if self.0.is_latest => Job::Stream,
-                    1 if self.0.is_latest => Job::Narrate(next_token()),
-                    2 if self.0.is_latest && random.chance(0.3) => Job::Lag,
-                    3 if self.0.is_latest => Job::Rent(next_token()),
-                    _ => Job::random(&Author { random, next_token }, self.0.has_all_jobs),
+                    0 => Job::Stream,
+                    1 => Job::Narrate(next_token()),
+                    2 if random.chance(0.3) => Job::Lag,
+                    3 => Job::Rent(next_token()),
+                    _ => Job::random(&Author { random, next_token }),
                 };
                 state.jobs.push(Arc::new(job));
                 let index = state.jobs.len() - 1;

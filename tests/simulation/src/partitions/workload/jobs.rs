@@ -78,12 +78,12 @@ pub(super) enum Job {
 }
 
 impl Job {
-    /// A random job. Without `is_latest`, it needs only the oldest version of the state machine.
-    pub(super) fn random(author: &Author<'_>, is_latest: bool) -> Self {
+    /// A random job.
+    pub(super) fn random(author: &Author<'_>) -> Self {
         let random = author.random;
         let token = author.next_token;
         let crowd = |path| Self::Crowd(path, (0..4).map(|_| token()).collect());
-        match random.index(if is_latest { 31 } else { 23 }) {
+        match random.index(31) {
             0..=4 => Self::Append(author.item()),
             5..=11 => Self::Call(Program::random(author, 2)),
             12 => {

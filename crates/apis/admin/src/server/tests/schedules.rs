@@ -101,7 +101,6 @@ async fn a_trigger_invokes_the_handler_with_the_payload() {
 async fn secret_headers_are_stored_encrypted_and_not_shown() {
     let cipher = abide_encryption::HeaderCipher::default();
     assert!(cipher.set_key(&[7; abide_encryption::KEY_BYTES]));
-    cipher.enable();
     let names = ["authorization".to_owned()];
     let api = with_ports(Ports { secret_headers: SecretHeaders::new(&names, Arc::new(cipher)), ..Ports::default() });
     api.register(json!({"uri": "http://endpoint/"})).await;

@@ -189,7 +189,6 @@ async fn records_need_a_grant_for_their_handler() {
 async fn headers_with_secrets_are_encrypted() {
     let cipher = HeaderCipher::default();
     assert!(cipher.set_key(&[7; 32]));
-    cipher.enable();
     let fake = FakePartitions::new(1);
     let options = IngressOptions {
         secret_headers: SecretHeaders::new(&["cookie".to_owned()], Arc::new(cipher)),

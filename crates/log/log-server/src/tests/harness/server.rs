@@ -202,7 +202,7 @@ impl Server {
         change(&mut options);
         let log = LogServer::open(Path::new("log"), options).inspect_err(|_| tasks.abort_all())?;
         if mode != Mode::EarlierFormat {
-            log.seal_wal();
+            log.use_current_format();
         }
         Ok(Self { log, disk, tasks, mode, has_failed, _clock: clock })
     }

@@ -137,18 +137,13 @@ fn a_learner_votes_at_once_if_the_partition_cannot_commit_without_it() {
 }
 
 #[test]
-fn a_move_from_before_the_upgrade_keeps_its_quorum_and_finishes() {
+fn a_joint_move_keeps_its_quorum_and_finishes() {
     let mut test = TestCluster::located(1, &["eu.a", "eu.b", "eu.c", "eu.c"]);
-    test.cluster.has_learners = false;
     test.cluster.write_quorum = Some(2);
     test.step();
     test.member(3).eligible = false;
     test.behind(0, 4);
-    test.check(expect![[r#"
-        0 e2 N1:1 of N1 N2 N3 N4, then N1 N2 N4
-    "#]]);
-    assert_eq!(test.cluster.table[&PartitionId(0)].write_quorum, 3);
-    test.cluster.has_learners = true;
+    test.enter_joint_epoch(&[1, 2, 4], 3);
     test.check(expect![""]);
     test.cluster.behind.clear();
     test.check(expect![[r#"
@@ -160,13 +155,10 @@ fn a_move_from_before_the_upgrade_keeps_its_quorum_and_finishes() {
 fn a_leader_that_commits_gets_no_epoch_that_it_could_not_take_over() {
     let mut test = TestCluster::new(1, 2);
     test.cluster.replicas = Some(1);
-    test.cluster.has_learners = false;
     test.step();
     test.member(1).eligible = false;
     test.behind(0, 2);
-    test.check(expect![[r#"
-        0 e2 N1:1 of N1 N2, then N2
-    "#]]);
+    test.enter_joint_epoch(&[2], 1);
     test.member(1).eligible = true;
     test.health(2, Health::Dead);
     test.check(expect![""]);

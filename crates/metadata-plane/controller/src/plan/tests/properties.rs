@@ -21,8 +21,6 @@ enum Event {
     Balances(bool),
     Replicas(usize),
     Quorum(usize),
-    /// The last node is upgraded.
-    Learners,
 }
 
 fn event() -> impl Strategy<Value = Event> {
@@ -41,7 +39,6 @@ fn event() -> impl Strategy<Value = Event> {
         2 => any::<bool>().prop_map(Event::Balances),
         1 => (1usize..5).prop_map(Event::Replicas),
         1 => (1usize..4).prop_map(Event::Quorum),
-        2 => Just(Event::Learners),
     ]
 }
 
@@ -63,7 +60,6 @@ impl TestCluster {
             Event::Balances(balances) => self.cluster.balances = balances,
             Event::Replicas(replicas) => self.cluster.replicas = Some(replicas),
             Event::Quorum(quorum) => self.cluster.write_quorum = Some(quorum),
-            Event::Learners => self.cluster.has_learners = true,
         }
     }
 
@@ -109,7 +105,6 @@ impl TestCluster {
         let removed = before.replicas.iter().filter(|node| !after.replicas.contains(node)).filter(settled).count();
         let kept = after.replicas.iter().filter(settled).count();
         prop_assert!(removed == 0 || after.write_quorum <= kept, "{partition}: {before:?} became {after:?}");
-        prop_assert!(self.cluster.has_learners || after.learners().next().is_none());
         prop_assert!((1..=after.replicas.len()).contains(&after.write_quorum));
         Ok(())
     }

@@ -87,19 +87,6 @@ fn growing_copies_no_replica_twice_and_takes_few_rounds() {
 }
 
 #[test]
-fn learners_grow_a_cluster_in_as_few_rounds_and_with_fewer_epochs() {
-    let [joint, learners] = [false, true].map(|has_learners| {
-        let mut test = TestCluster::of(24, 3, &ZONES);
-        test.cluster.has_learners = has_learners;
-        test.grow_to(9, &ZONES);
-        let rounds = test.converge().rounds;
-        let epochs = test.cluster.table.values().map(|entry| entry.epoch.0);
-        (rounds, epochs.sum::<u64>())
-    });
-    assert!(learners.0 <= joint.0 && learners.1 < joint.1, "{learners:?} {joint:?}");
-}
-
-#[test]
 fn any_steps_end_in_balance() {
     for partitions in [24, 100] {
         let mut test = TestCluster::of(partitions, 3, &[""]);
@@ -132,12 +119,12 @@ fn shrinking_keeps_a_replica_in_each_zone() {
 }
 
 #[test]
-fn without_learners_a_partition_survives_the_loss_of_the_zone_in_which_its_replica_moves() {
+fn in_a_joint_epoch_a_partition_survives_the_loss_of_the_zone_in_which_its_replica_moves() {
     let mut test = TestCluster::of(1, 3, &ZONES);
-    test.cluster.has_learners = false;
     test.grow_to(4, &ZONES);
     test.member(1).eligible = false;
     test.behind(0, 4);
+    test.enter_joint_epoch(&[2, 3, 4], 3);
     let step = |test: &mut TestCluster| {
         test.step();
         let placement = &test.cluster.table[&PartitionId(0)];
@@ -195,14 +182,11 @@ fn a_move_to_a_node_that_dies_is_taken_back() {
 }
 
 #[test]
-fn without_learners_a_drained_node_keeps_its_replicas_while_their_successor_is_dead() {
+fn in_a_joint_epoch_a_drained_node_keeps_its_replicas_while_their_successor_is_dead() {
     let mut test = TestCluster::of(1, 3, &[""]);
-    test.cluster.has_learners = false;
     test.grow_to(4, &[""]);
     test.member(3).eligible = false;
-    test.check(expect![[r#"
-        0 e2 N1:1 of N1 N2 N3 N4, then N1 N2 N4
-    "#]]);
+    test.enter_joint_epoch(&[1, 2, 4], 3);
     test.health(4, Health::Dead);
     test.check(expect![""]);
     test.start(4);

@@ -38,7 +38,7 @@ impl Database {
                 return Err(corrupt("it contains data without a format version".into()));
             }
             None => {
-                // A new server may join a cluster that runs an earlier version, so it begins with the old format.
+                // The format changes when the server learns that its cluster has reached the floor.
                 let format = Format::Protobuf;
                 let mut batch = WriteBatch::default();
                 batch.put(Key::Format.bytes(), format.name());

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use abide_rpc::proto::metadata as pb;
-use abide_types::Feature;
 use bytes::Bytes;
 use parking_lot::RwLock;
 use tokio::sync::watch;
@@ -78,12 +77,12 @@ impl State {
         self.documents.get(key).map_or(0, |stored| stored.version)
     }
 
-    /// Whether the cluster has enabled this feature.
-    pub(crate) fn has_feature(&self, feature: Feature) -> bool {
+    /// Whether the cluster has the formats of the floor.
+    pub(crate) fn has_reached_floor(&self) -> bool {
         self.documents
             .get(ClusterDocument::KEY)
             .and_then(|stored| ClusterDocument::from_versioned(stored).ok())
-            .is_some_and(|cluster| cluster.has(feature))
+            .is_some_and(|cluster| cluster.has_reached_floor())
     }
 
     /// Recent transactions, oldest first.

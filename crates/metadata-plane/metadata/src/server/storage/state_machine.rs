@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use abide_rpc::proto::metadata as pb;
 use abide_supervisor::may_block;
-use abide_types::Feature;
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
@@ -80,11 +79,9 @@ impl StateMachine {
         self.database.sync().await
     }
 
-    /// Changes the disk format as soon as the cluster has enabled it.
+    /// Changes the disk format at the floor. Until then, the node may have to return to the release of its data.
     fn update_format(&self) -> io::Result<()> {
-        if self.database.format() == Format::Protobuf
-            && self.shared.read(|state| state.has_feature(Feature::MetadataBincode))
-        {
+        if self.database.format() == Format::Protobuf && self.shared.read(State::has_reached_floor) {
             self.database.use_bincode()?;
         }
         Ok(())

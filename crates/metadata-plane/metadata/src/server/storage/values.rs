@@ -26,9 +26,9 @@ const VERSION: u8 = 2;
 /// How new values are written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Format {
-    /// Readable by all versions.
+    /// Readable by all releases. A store has it until its cluster has reached the floor.
     Protobuf,
-    /// Requires `Feature::MetadataBincode`.
+    /// The current format.
     Bincode,
 }
 

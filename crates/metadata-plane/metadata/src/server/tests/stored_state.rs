@@ -1,7 +1,6 @@
 //! Transactions have the same effect in memory, after a restart, and after a snapshot.
 
 use abide_rpc::proto::metadata as pb;
-use abide_types::Feature;
 use openraft::EntryPayload;
 use openraft::storage::RaftStateMachine as _;
 
@@ -164,14 +163,14 @@ fn a_start_detects_a_snapshot_with_a_damaged_image() {
 }
 
 #[test]
-fn the_format_changes_only_when_the_cluster_enables_it() {
+fn the_format_changes_only_at_the_floor() {
     simulate(async {
         let mut store = Store::empty();
         store.apply(put(log_id(1, 1), "a")).await.unwrap();
         assert_eq!(store.database.format().name(), "abide metadata 1");
 
         let mut cluster = ClusterDocument::default();
-        cluster.features.insert(Feature::MetadataBincode.name().unwrap().into());
+        cluster.raise_to_floor();
         store.apply(entry(log_id(1, 2), Txn::new().replace(&cluster))).await.unwrap();
         assert_eq!(store.database.format().name(), "abide metadata 2");
     });
