@@ -2,6 +2,8 @@
 //!
 //! While the second node is stopped, messages to its partition stay in the outbox of the first one. Start at [`Nodes`].
 
+use std::ops::Range;
+
 use abide_test_cluster::observe::{eventually, require};
 use abide_test_cluster::{Cluster, Options};
 use serde_json::json;
@@ -38,9 +40,12 @@ pub(crate) struct Nodes {
 }
 
 impl Nodes {
+    /// The number of nodes in a recording.
+    pub(crate) const RECORDED: usize = 2;
+
     /// Creates a new cluster.
     pub(crate) async fn create(programs: Programs) -> Nodes {
-        let mut nodes = Nodes::prepare(programs, Era::Before, false).await;
+        let mut nodes = Nodes::prepare(Self::RECORDED, programs, Era::Before, false).await;
         nodes.form().await;
         for (partition, node) in [(0, "node1"), (1, "node2")] {
             let place = format!("partitions placement set {partition} --replicas {node} --freeze recording");
@@ -70,7 +75,7 @@ impl Nodes {
     }
 
     /// Configures the nodes without starting them. Their snapshots are in the folder `snapshots` of the cluster.
-    pub(crate) async fn prepare(programs: Programs, era: Era, unprovisioned: bool) -> Nodes {
+    pub(crate) async fn prepare(count: usize, programs: Programs, era: Era, unprovisioned: bool) -> Nodes {
         let services = Services::start(era).await;
         let before = if era == Era::Before { CONFIG_BEFORE } else { "" };
         let options = Options {
@@ -78,7 +83,7 @@ impl Nodes {
             unprovisioned,
             ..Options::default()
         };
-        let mut cluster = Cluster::prepare(2, options);
+        let mut cluster = Cluster::prepare(count, options);
         let snapshots = format!("file://{}/snapshots", cluster.folder().display());
         std::fs::create_dir(cluster.folder().join("snapshots")).expect("create a folder");
         let key_file = format!("{}/backup.key", cluster.folder().display());
@@ -86,8 +91,9 @@ impl Nodes {
         let roles = [
             r#"["metadata-server", "log-server", "worker", "http-ingress", "admin"]"#,
             r#"["log-server", "worker", "http-ingress"]"#,
+            r#"["metadata-server", "log-server", "worker", "http-ingress"]"#,
         ];
-        for (node, roles) in roles.into_iter().enumerate() {
+        for (node, roles) in roles.into_iter().take(count).enumerate() {
             let variables = [
                 ("ABIDE_ROLES", roles),
                 ("ABIDE_WORKER__SNAPSHOTS__DESTINATION", &snapshots),
@@ -108,10 +114,13 @@ impl Nodes {
         Nodes { cluster, programs, services }
     }
 
-    /// Starts both nodes on recorded data, and waits until all partitions serve.
-    pub(crate) async fn start(&mut self) {
-        self.cluster.start_node(0);
-        self.cluster.start_node(1);
+    /// Starts those of `nodes` that do not run, and waits until all partitions serve.
+    pub(crate) async fn start(&mut self, nodes: Range<usize>) {
+        for node in nodes {
+            if !self.cluster.is_running(node) {
+                self.cluster.start_node(node);
+            }
+        }
         self.wait_until_active().await;
     }
 

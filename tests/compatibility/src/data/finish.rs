@@ -1,17 +1,24 @@
 //! Opens the data of a release with the current server, and finishes its work. Start at [`finish`].
 
 use std::fs;
+use std::ops::Range;
 use std::process::Command;
+use std::time::Duration;
 
-use abide_test_cluster::observe;
+use abide_test_cluster::{Cluster, observe};
 use abide_types::Feature;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{BACKUP, KILLED, SCRIPT, STOPPED};
 use crate::nodes::Nodes;
 use crate::release::{Programs, Release};
 use crate::script::{Request, Script};
 use crate::services::Era;
+
+/// The time from the first start to the first kill.
+const FIRST_KILL_AFTER: Duration = Duration::from_millis(20);
+/// Each further start lives this much longer.
+const KILL_GROWTH: f64 = 1.6;
 
 /// Where the current server finds the work.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,33 +27,45 @@ pub enum Source {
     Logs,
     /// In the partition stores of nodes that were stopped.
     Stores,
-    /// In the same stores, after the upgrade is finalized.
-    FinalizedStores,
     /// In snapshots. The partition stores are lost, and the logs are trimmed.
     Snapshots,
     /// In a backup, which is restored to a new cluster.
     Backup,
 }
 
+/// What happens to the cluster before the test finishes the work.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Course {
+    /// The nodes start once. A backup is restored on one node.
+    Plain,
+    /// An operator finalizes the upgrade.
+    Finalized,
+    /// The nodes are killed again and again, each time later, until they have completed a start.
+    Killed,
+    /// The cluster has three nodes, and each partition gets a replica on each of them.
+    Replicated,
+}
+
 /// Finishes the recorded work. Panics if a result is wrong, or if a recorded step runs again.
-pub async fn finish(release: &Release, source: Source) {
-    println!("finishing the work of {} from {source:?}", release.commit);
-    let mut nodes = Nodes::prepare(Programs::current(), Era::After, source == Source::Backup).await;
+pub async fn finish(release: &Release, source: Source, course: Course) {
+    println!("finishing the work of {} from {source:?}, {course:?}", release.commit);
+    let count = if course == Course::Replicated { 3 } else { Nodes::RECORDED };
+    let mut nodes = Nodes::prepare(count, Programs::current(), Era::After, source == Source::Backup).await;
     let mut script = unpack(&nodes, release, source);
+    let running = if source == Source::Backup && course != Course::Replicated { 0..1 } else { 0..count };
     match source {
-        Source::Logs | Source::Stores => nodes.start().await,
-        Source::FinalizedStores => {
-            nodes.start().await;
-            finalize(&nodes).await;
-        }
-        Source::Snapshots => {
-            for node in 0..nodes.cluster.len() {
-                let stores = nodes.cluster.data(node).join("partitions");
-                fs::remove_dir_all(stores).expect("remove the partition stores");
-            }
-            nodes.start().await;
-        }
+        Source::Logs | Source::Stores => {}
+        Source::Snapshots => remove_stores(&nodes),
         Source::Backup => restore(&mut nodes).await,
+    }
+    if course == Course::Killed {
+        kill_during_starts(&mut nodes.cluster, running.clone()).await;
+    }
+    nodes.start(running).await;
+    match course {
+        Course::Plain | Course::Killed => {}
+        Course::Finalized => finalize(&nodes).await,
+        Course::Replicated => replicate(&nodes.cluster).await,
     }
     for request in &script.requests {
         request.check(&nodes.cluster).await;
@@ -54,13 +73,49 @@ pub async fn finish(release: &Release, source: Source) {
     let unfinished = "select target, status from sys_invocation where status <> 'completed'";
     Request::rows(unfinished, json!([])).check(&nodes.cluster).await;
     script.steps.sort();
-    assert_eq!(nodes.services.steps(), script.steps, "the steps that ran");
+    let mut steps = nodes.services.steps();
+    if course == Course::Killed {
+        // A step runs again if its node is killed before the result is stored.
+        script.steps.dedup();
+        steps.dedup();
+    }
+    assert_eq!(steps, script.steps, "the steps that ran");
+}
+
+fn remove_stores(nodes: &Nodes) {
+    for node in 0..Nodes::RECORDED {
+        fs::remove_dir_all(nodes.cluster.data(node).join("partitions")).expect("remove the partition stores");
+    }
+}
+
+/// Reaches each phase of a start, whatever the speed of the machine. Leaves the nodes stopped.
+async fn kill_during_starts(cluster: &mut Cluster, nodes: Range<usize>) {
+    let count_starts = |cluster: &Cluster, node| cluster.output(node).matches("node started").count();
+    nodes.clone().for_each(|node| cluster.kill(node));
+    let before: Vec<usize> = nodes.clone().map(|node| count_starts(cluster, node)).collect();
+    let mut lifetime = FIRST_KILL_AFTER;
+    while nodes.clone().any(|node| count_starts(cluster, node) == before[node]) {
+        nodes.clone().for_each(|node| cluster.start_node(node));
+        tokio::time::sleep(lifetime).await;
+        for node in nodes.clone() {
+            assert!(cluster.is_running(node), "node {node} has exited by itself");
+            cluster.kill(node);
+        }
+        lifetime = lifetime.mul_f64(KILL_GROWTH);
+    }
+}
+
+async fn replicate(cluster: &Cluster) {
+    observe::succeeds(cluster, 0, "partitions placement unfreeze 0 1 --yes").await;
+    observe::succeeds(cluster, 0, "config set --replication 2 --yes").await;
+    let is_active = |row: &Value| row["state"] == "active";
+    observe::rows(cluster, "partitions list --replicas", |rows| rows.len() == 6 && rows.iter().all(is_active)).await;
 }
 
 fn unpack(nodes: &Nodes, release: &Release, source: Source) -> Script {
     let archive = release.file(match source {
         Source::Logs => KILLED,
-        Source::Stores | Source::FinalizedStores | Source::Snapshots => STOPPED,
+        Source::Stores | Source::Snapshots => STOPPED,
         Source::Backup => BACKUP,
     });
     let root = nodes.cluster.folder();
@@ -76,8 +131,7 @@ fn unpack(nodes: &Nodes, release: &Release, source: Source) -> Script {
 
 async fn finalize(nodes: &Nodes) {
     observe::succeeds(&nodes.cluster, 0, "upgrade finalize --yes").await;
-    let newest_version = Feature::ALL.iter().filter_map(|feature| feature.version()).max();
-    observe::rows(&nodes.cluster, "config get", |rows| rows[0]["state_machine"] == json!(newest_version)).await;
+    observe::rows(&nodes.cluster, "config get", |rows| rows[0]["state_machine"] == Feature::LATEST).await;
 }
 
 async fn restore(nodes: &mut Nodes) {
@@ -86,5 +140,4 @@ async fn restore(nodes: &mut Nodes) {
     observe::listening(&address).await;
     let restore = format!("backup restore --resume --from file://{}/backups", nodes.cluster.folder().display());
     nodes.programs.operate(&nodes.cluster, &restore).await;
-    nodes.wait_until_active().await;
 }

@@ -6,7 +6,7 @@
 mod finish;
 mod record;
 
-pub use finish::{Source, finish};
+pub use finish::{Course, Source, finish};
 pub use record::record;
 
 /// The data directories after SIGKILL. The work is only in the logs.

@@ -1,7 +1,7 @@
 //! The names that other programs depend on: routes, JSON fields, flags, config keys, metrics, SQL columns and Helm
 //! values.
 //!
-//! [`record`] adds those of a release to the lists in the folder `names`. The same code lists those of the current
+//! [`record`] writes those of the last release to the lists in the folder `names`. The same code lists those of the current
 //! programs, and each `missing_…` function returns the released entries that they lack.
 
 mod flags;
@@ -25,42 +25,32 @@ const API: &str = "api.txt";
 /// The output of `--dump-config`.
 const CONFIG: &str = "config.toml";
 
-/// A value that a later release has replaced already. `docs/reference/versions.md` names it.
-const RELEASED_BREAK: &str = r#".status = "well""#;
-/// A released command that only printed a hint. It failed with the exit code of an unknown command.
-const NEVER_WORKED: &str = "abidectl snapshots restore";
-
-/// Adds the names of a release to the lists, and stores its configuration. `checkout` has the files of its commit.
+/// Replaces the lists with the names and the configuration of a release. `checkout` has the files of its commit.
 pub async fn record(release: &Release, checkout: &Path) {
     let programs = release.programs();
-    add_released(FLAGS, flags::list(&programs).await);
-    add_released(SETTINGS, sources::list(checkout));
-    add_released(API, tour::run(programs.clone(), &List::default()).await.list);
+    flags::list(&programs).await.write(&file_of(FLAGS));
+    sources::list(checkout).write(&file_of(SETTINGS));
+    tour::run(programs.clone(), &List::default()).await.list.write(&file_of(API));
     let config = programs.run(None, "abide-server", &["--node-name", "node1", "--dump-config"]).await;
     assert!(config.status.success(), "{config:?}");
-    fs::write(release.file(CONFIG), config.stdout).expect("write the configuration");
+    fs::write(file_of(CONFIG), config.stdout).expect("write the configuration");
 }
 
 /// The released commands, flags and their values that the current programs reject.
 pub async fn missing_flags() -> Vec<String> {
     let programs = Programs::current();
-    let mut released = released(FLAGS);
-    released.remove(|command, _| command == NEVER_WORKED);
+    let released = released(FLAGS);
     released.missing_in(&flags::list_like(&programs, &released).await)
 }
 
 /// The released config keys, metrics and Helm values that the current version lacks.
 pub fn missing_settings() -> Vec<String> {
-    let released = released(SETTINGS);
-    let mut current = sources::list(&repository());
-    sources::add_former_keys(&mut current, &released, &Programs::current());
-    released.missing_in(&current)
+    released(SETTINGS).missing_in(&sources::list(&repository()))
 }
 
 /// The released routes, JSON fields, metrics and SQL columns that a current cluster lacks.
 pub async fn missing_in_a_cluster() -> Vec<String> {
     let mut released = released(API);
-    released.remove(|_, entry| entry.ends_with(RELEASED_BREAK));
     // A ramp lists its handlers after its first inspection, which races with the command that starts the ramp.
     // `abide deployments list` waits for that inspection, and must have the same fields.
     released.remove(|line, entry| line.starts_with("abide deployments ramp") && entry.starts_with(".ramp.handlers[]"));
@@ -74,24 +64,19 @@ pub async fn commands_that_fail_at_the_last_release() -> Vec<FailedCommand> {
     tour::run(Programs::with_released_server(), &List::default()).await.failed_commands
 }
 
-/// The error of the current server for the complete configuration of a release, if it rejects that.
-pub async fn config_error(release: &Release) -> Option<String> {
-    let file = release.file(CONFIG).display().to_string();
+/// The error of the current server for the complete configuration of the last release, if it rejects that.
+pub async fn config_error() -> Option<String> {
+    let file = file_of(CONFIG).display().to_string();
     let arguments = ["--config-file", &file, "--dump-config"];
     let output = Programs::current().run(None, "abide-server", &arguments).await;
     (!output.status.success()).then(|| String::from_utf8_lossy(&output.stderr).into_owned())
 }
 
-/// The entries of all releases.
+/// The entries of the last release.
 fn released(name: &str) -> List {
     let mut list = List::default();
     list.read(&file_of(name));
     list
-}
-
-fn add_released(name: &str, mut entries: List) {
-    entries.read(&file_of(name));
-    entries.write(&file_of(name));
 }
 
 fn file_of(name: &str) -> PathBuf {

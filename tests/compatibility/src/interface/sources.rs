@@ -3,59 +3,23 @@
 //! Other tests keep the two reference pages equal to the types of the configuration and to the catalogue of metrics.
 //! Helm rejects values that the schema of the chart lacks.
 
-use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 use serde_json::Value;
 
 use super::list::{List, read};
 use super::openapi::schema_entries;
-use crate::release::Programs;
 
 pub(super) fn list(checkout: &Path) -> List {
     let mut list = List::default();
-    // Up to 0.4.0, the manual had no folder for the reference.
-    let pages = match checkout.join("docs/reference") {
-        folder if folder.exists() => ["configuration.md", "metrics.md"].map(|name| folder.join(name)),
-        _ => ["configuration.md", "observability.md"].map(|name| checkout.join("docs").join(name)),
-    };
-    config_keys(&mut list, &read(&pages[0]));
-    metrics(&mut list, &read(&pages[1]));
+    config_keys(&mut list, &read(&checkout.join("docs/reference/configuration.md")));
+    metrics(&mut list, &read(&checkout.join("docs/reference/metrics.md")));
     let schema = read(&checkout.join("helm/abide/values.schema.json"));
     let schema: Value = serde_json::from_str(&schema).expect("the schema is JSON");
     for entry in schema_entries(&schema, &schema) {
         list.add("helm values", entry);
     }
     list
-}
-
-/// Adds the released keys and variables that the server accepts although the reference no longer lists them.
-pub(super) fn add_former_keys(current: &mut List, released: &List, programs: &Programs) {
-    assert!(!knows_key(programs, "", "made-up") && !knows_key(programs, "", "ABIDE_WORKER__MADE_UP"));
-    for (section, entries) in released.sections() {
-        let Some(table) = section.strip_prefix("config") else {
-            continue;
-        };
-        for name in entries.iter().filter(|entry| !entry.contains('=')) {
-            if !current.contains(section, name) && knows_key(programs, table, name) {
-                current.add(section, name);
-            }
-        }
-    }
-}
-
-/// Whether the server knows a key of a table, or an environment variable. It may reject the value.
-fn knows_key(programs: &Programs, table: &str, name: &str) -> bool {
-    let file = tempfile::Builder::new().suffix(".toml").tempfile().expect("a temporary file");
-    let mut server = Command::new(programs.path("abide-server"));
-    if name.starts_with("ABIDE_") {
-        server.env(name, "1");
-    } else {
-        fs::write(&file, format!("{table}\n{name} = 1\n")).expect("write the configuration");
-    }
-    let output = server.arg("--config-file").arg(file.path()).arg("--dump-config").output();
-    !String::from_utf8_lossy(&output.expect("run the server").stderr).contains("unknown field")
 }
 
 /// Each key with its environment variable and its possible values.

@@ -11,7 +11,7 @@ const NODES: usize = 3;
 /// Enough orders to reach several partitions.
 const ORDERS: usize = 4;
 
-/// Sends an order with a header that claims version 9. Before the finalization, that is a header like any other.
+/// Sends an order with a header that claims version 9. For release 0.6.0, that is a header like any other.
 async fn send_with_header(cluster: &Cluster, query: &str, order: &Value) -> String {
     let url = format!("{}/Order/place/send{query}", cluster.ingress(0));
     let headers = [("content-type", "application/json"), ("x-abide-version", "9")];
@@ -19,18 +19,20 @@ async fn send_with_header(cluster: &Cluster, query: &str, order: &Value) -> Stri
     answer.expect_success()["invocationId"].as_str().expect("an id").to_owned()
 }
 
-/// Adds orders that pause before the finalization, each with the result that it must have afterwards.
-async fn add_paused_orders(cluster: &Cluster, orders: &mut Vec<(String, Value)>) {
+/// Creates orders that pause under release 0.6.0, each with the result that it must have afterwards.
+async fn paused_orders(cluster: &Cluster) -> Vec<(String, Value)> {
+    let mut orders = Vec::new();
     for _ in 0..ORDERS {
         orders.push((versions::paused_order(cluster).await, json!(["none", "none", "none"])));
         let id = send_with_header(cluster, "", &json!({ "obstacle": "pauses" })).await;
         observe::invocation(cluster, &id, "paused").await;
         orders.push((id, json!(["9", "9", "9"])));
     }
+    orders
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn after_an_upgrade_from_release_0_6_versions_begin_with_the_finalization() {
+async fn after_an_upgrade_from_release_0_6_only_new_orders_have_versions() {
     let services = Services::start(Language::Versions).await;
     let mut cluster = Cluster::prepare(NODES, Options::small().with_config("worker.storage.flush-interval = \"1s\""));
     for node in 0..NODES {
@@ -40,20 +42,15 @@ async fn after_an_upgrade_from_release_0_6_versions_begin_with_the_finalization(
     cluster.register(&services.uri()).await;
     deploy(&cluster, &services.uri(), 2).await;
     let delayed = send_with_header(&cluster, "?delay=1h", &json!({})).await;
-    let mut orders = Vec::new();
-    add_paused_orders(&cluster, &mut orders).await;
+    let orders = paused_orders(&cluster).await;
 
     for node in 0..NODES {
         cluster.terminate(node).await;
         cluster.set_program(node, Programs::current().path("abide-server"));
     }
     cluster.start_nodes().await;
-    add_paused_orders(&cluster, &mut orders).await;
     compare_replicas(&cluster, Options::FEW_PARTITIONS).await;
-    let registered = deploy(&cluster, &services.uri(), 3).await.to_string();
-    assert!(registered.contains("abidectl upgrade finalize"), "{registered}");
-
-    observe::succeeds(&cluster, 0, "upgrade finalize --yes").await;
+    deploy(&cluster, &services.uri(), 3).await;
     for node in 0..NODES {
         eventually("a new order has the version", async || {
             let result = cluster.call(node, "Order/place", &json!({})).await.expect_success();

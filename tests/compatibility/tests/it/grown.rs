@@ -22,14 +22,13 @@ async fn a_directory_that_release_0_6_has_filled_starts_within_its_memory() {
         application.release(&cluster, 0, KEPT).await;
     }
     let grown = table_bytes(&cluster);
+    assert_eq!(schema(&cluster).await["format"], 1);
 
     restart(&mut cluster, current.clone()).await;
     observe::until("the old entries have left the disk", async || table_bytes(&cluster) < grown / 10).await;
     release_more(&cluster, &mut application).await;
 
     restart(&mut cluster, current).await;
-    assert_eq!(schema(&cluster).await["format"], 1);
-    observe::succeeds(&cluster, 0, "upgrade finalize --yes").await;
     observe::until("the schema is converted", async || schema(&cluster).await["format"] == 5).await;
     assert_eq!(schema(&cluster).await["handlers"].as_array().map(Vec::len), Some(120 + KEPT - 1));
     release_more(&cluster, &mut application).await;

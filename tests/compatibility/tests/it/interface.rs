@@ -1,6 +1,6 @@
-//! The current programs have every name that a release had.
+//! The current programs have every name that the last release had.
 
-use abide_test_compatibility::{Release, interface};
+use abide_test_compatibility::interface;
 
 #[track_caller]
 fn assert_none(missing: &[String]) {
@@ -18,10 +18,8 @@ fn released_config_keys_metrics_and_helm_values_exist() {
 }
 
 #[tokio::test]
-async fn the_configuration_of_a_release_is_accepted() {
-    for release in Release::all() {
-        assert_eq!(interface::config_error(&release).await, None, "{release:?}");
-    }
+async fn the_configuration_of_the_last_release_is_accepted() {
+    assert_eq!(interface::config_error().await, None);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,6 +2,7 @@
 
 mod code_versions;
 mod data;
+mod floor;
 mod grants;
 mod grown;
 mod interface;

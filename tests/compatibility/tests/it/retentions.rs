@@ -48,7 +48,7 @@ async fn workflows_expire_on_time_during_an_upgrade_from_the_last_release() {
     drill.finish().await;
 }
 
-/// The workflows of 0.7.0 have timers and no row lists. So do those that complete before the finalization.
+/// The workflows of 0.7.0 have timers and no row lists.
 #[tokio::test(flavor = "multi_thread")]
 async fn workflows_of_release_0_7_expire_on_time_after_an_upgrade() {
     let mut drill = Drill::start(&Release::server(Release::V0_7)).await;

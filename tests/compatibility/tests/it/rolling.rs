@@ -146,9 +146,7 @@ async fn an_upgrade_from_the_last_release_can_be_undone_until_it_is_finalized() 
     cluster.start_node(2);
     observe::succeeds(&cluster, 0, "upgrade finalize --yes").await;
     observe::rows(&cluster, "upgrade status", |rows| rows[0]["state"] == "finalized").await;
-    let newest_version = Feature::ALL.iter().filter_map(|feature| feature.version()).max();
-    let formats = observe::rows(&cluster, "config get", |rows| rows[0]["state_machine"] == json!(newest_version)).await;
-    assert!(has_newest_feature(&formats[0]["features"]), "{formats:?}");
+    observe::rows(&cluster, "config get", |rows| rows[0]["state_machine"] == Feature::LATEST).await;
     Draws::register(&cluster).await;
     let registered = deployments(&cluster, 0).await;
 
@@ -166,11 +164,6 @@ async fn an_upgrade_from_the_last_release_can_be_undone_until_it_is_finalized() 
     users.pause_during(compare_replicas(&cluster, Options::FEW_PARTITIONS)).await;
     users.stop_and_audit().await;
     cluster.assert_running();
-}
-
-/// Whether a list of names has the last feature that the nodes of this checkout announce.
-fn has_newest_feature(names: &Value) -> bool {
-    names.as_array().expect("a list of names").contains(&json!(Feature::names().last()))
 }
 
 /// The services and their revisions, by deployment.
