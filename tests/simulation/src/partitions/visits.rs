@@ -45,9 +45,9 @@ impl Visits {
         Ok(())
     }
 
-    /// The cluster may have forgotten a failure, because the leader has changed.
-    pub(crate) fn excuse_one(&self, id: InvocationId) {
-        self.0.lock().entry(id).or_default().excused += 1;
+    /// The cluster may have forgotten this many failures.
+    pub(crate) fn excuse(&self, id: InvocationId, failures: u32) {
+        self.0.lock().entry(id).or_default().excused += failures;
     }
 
     /// A backup was restored, which can lack all failures.

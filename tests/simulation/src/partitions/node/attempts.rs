@@ -83,7 +83,7 @@ impl Attempts {
         let service = &attempt.target.service;
         let mut state = self.state.lock();
         if always_fails(service) && state.last_leaders.insert(id, leader).is_some_and(|last| last != leader) {
-            self.visits.excuse_one(id);
+            self.visits.excuse(id, 1);
         }
         if service == "Climber" && attempt.journal.len() >= CLIMBED_ENTRIES {
             let attempts = state.climbed.entry(id).or_default();
