@@ -126,6 +126,14 @@ impl DiskDatabase for RocksDatabase {
     }
 }
 
+/// A database that fails its first checks is never closed. Its thread would then release it while the process exits,
+/// after RocksDB has destroyed its own locks.
+impl Drop for RocksDatabase {
+    fn drop(&mut self) {
+        self.close();
+    }
+}
+
 /// Returns the options of RocksDB. Two fifths of `memory_bytes` go to the write buffers, and the rest to the block
 /// cache.
 fn options(memory_bytes: usize) -> Options {
