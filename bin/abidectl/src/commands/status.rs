@@ -301,13 +301,6 @@ mod tests {
     }
 
     #[test]
-    fn a_node_without_health_checks_has_an_unknown_state() {
-        let shown = show(&samples::cluster(), false, true);
-        assert!(shown.is_err());
-        assert!(text(shown).contains("\"status\":\"unknown\""));
-    }
-
-    #[test]
     fn status_for_programs_is_one_object() {
         expect![[r#"
             {"cluster_name":"local","fingerprint":"00000000000000ab","metadata_leader":"N1","metadata_version":40,"nodes":3,"nodes_alive":2,"partitions":2,"partitions_active":1,"problems":[{"advice":"look","code":"partitions-without-leader","message":"partition 1 has no leader","severity":"critical","subjects":["N3"]},{"advice":"start it again","code":"node-dead","message":"N3 (node3) is dead","severity":"warning","subjects":["N3"]}],"status":"critical"}

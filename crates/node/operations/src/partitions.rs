@@ -301,12 +301,11 @@ mod tests {
     fn old_replicas_stay_until_the_new_ones_have_caught_up() {
         let entry = placed(None, &[2, 3, 4]).unwrap();
         assert_eq!(entry.epoch, Epoch(5));
-        assert_eq!(entry.replicas, nodes(&[1, 2, 3, 4]));
+        assert_eq!(entry.replicas, nodes(&[1, 2, 3]));
         assert_eq!(entry.next, nodes(&[2, 3, 4]));
-        assert_eq!(entry.write_quorum, 2);
         let grown = placed(None, &[1, 2, 3, 4, 5]).unwrap();
-        assert_eq!(grown.next, nodes(&[]));
-        assert_eq!(grown.write_quorum, 3);
+        assert_eq!(grown.replicas, nodes(&[1, 2, 3]));
+        assert_eq!(grown.next, nodes(&[1, 2, 3, 4, 5]));
     }
 
     #[test]

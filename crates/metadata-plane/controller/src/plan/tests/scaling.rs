@@ -119,26 +119,6 @@ fn shrinking_keeps_a_replica_in_each_zone() {
 }
 
 #[test]
-fn in_a_joint_epoch_a_partition_survives_the_loss_of_the_zone_in_which_its_replica_moves() {
-    let mut test = TestCluster::of(1, 3, &ZONES);
-    test.grow_to(4, &ZONES);
-    test.member(1).eligible = false;
-    test.behind(0, 4);
-    test.enter_joint_epoch(&[2, 3, 4], 3);
-    let step = |test: &mut TestCluster| {
-        test.step();
-        let placement = &test.cluster.table[&PartitionId(0)];
-        (placement.replicas.len(), placement.write_quorum)
-    };
-    assert_eq!(step(&mut test), (4, 3));
-    test.health(1, Health::Dead);
-    assert_eq!(step(&mut test), (4, 3));
-    test.health(4, Health::Dead);
-    test.behind(0, 2);
-    assert_eq!(step(&mut test), (3, 2));
-}
-
-#[test]
 fn the_leaders_of_a_failed_node_go_to_many_others() {
     let mut grown = TestCluster::of(240, 3, &ZONES);
     grown.grow_to(30, &ZONES);

@@ -9,7 +9,7 @@ use abide_types::{Generation, NodeId};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 
 const FINGERPRINT: u64 = 1;
-const PRESENCE: &[u8] = b"{\"ample\": [1], \"is_ready\": true, \"is_needed\": false}\n";
+const PRESENCE: &[u8] = b"{\"ample\": [1], \"is_ready\": true, \"is_needed\": false, \"versions_of_newest\": 0}\n";
 
 // The parts of HTTP/2 that one response needs.
 const PREFACE_BYTES: usize = 24;
