@@ -40,8 +40,9 @@ pub(crate) struct Attempts {
 struct State {
     /// Each leader has its own channel for effects, which identifies it.
     leaders: Vec<mpsc::WeakSender<Effects>>,
-    /// The number of failed attempts, and when the last one failed.
-    failures: BTreeMap<(InvocationId, LeaderId), (u32, Instant)>,
+    failures: BTreeMap<(InvocationId, LeaderId), Failures>,
+    /// The length of the journal with which the last attempt began.
+    journals: BTreeMap<InvocationId, usize>,
     /// The attempts of `Climber` that began after its step was stored.
     climbed: BTreeMap<InvocationId, u32>,
     /// The leader of the last attempt.
@@ -55,6 +56,14 @@ struct State {
 }
 
 type LeaderId = usize;
+
+/// The failed attempts of an invocation under one leader.
+struct Failures {
+    count: u32,
+    /// Those since an entry was last stored. The delay grows only with these.
+    streak: u32,
+    last_at: Instant,
+}
 
 impl Attempts {
     pub(crate) fn new(checks: Checks, visits: Visits) -> Self {
@@ -72,7 +81,7 @@ impl Attempts {
         state.released.push(id);
         let failures = state.failures.range((id, 0)..=(id, LeaderId::MAX));
         // The service does not see attempts that fail on the way.
-        match failures.map(|(_, (count, _))| *count).sum::<u32>() {
+        match failures.map(|(_, failures)| failures.count).sum::<u32>() {
             count if count >= ATTEMPTS_MAX => Ok(()),
             count => Err(format!("{id} was given up after {count} failures")),
         }
@@ -85,7 +94,12 @@ impl Attempts {
         if always_fails(service) && state.last_leaders.insert(id, leader).is_some_and(|last| last != leader) {
             self.visits.excuse(id, 1);
         }
-        if service == "Climber" && attempt.journal.len() >= CLIMBED_ENTRIES {
+        let entries = attempt.journal.len();
+        let has_progressed = state.journals.insert(id, entries).is_some_and(|before| before < entries);
+        if has_progressed && let Some(failures) = state.failures.get_mut(&(id, leader)) {
+            failures.streak = 1;
+        }
+        if service == "Climber" && entries >= CLIMBED_ENTRIES {
             let attempts = state.climbed.entry(id).or_default();
             // The attempt that has stored the step can have failed too.
             *attempts += 1;
@@ -93,11 +107,11 @@ impl Attempts {
                 let count = attempt.retry_count;
                 return Err(format!("{id} has {count} retries in {attempts} attempts since its step"));
             }
-        } else if let Some((count, at)) = state.failures.get(&(id, leader))
+        } else if let Some(Failures { count, streak, last_at }) = state.failures.get(&(id, leader))
             && !state.released.contains(&id)
         {
-            let waited = now() - *at;
-            if *count >= ATTEMPTS_MAX || waited < BACK_OFF * (1 << (count - 1)) {
+            let waited = now() - *last_at;
+            if *count >= ATTEMPTS_MAX || waited < BACK_OFF * (1 << (streak - 1)) {
                 return Err(format!("{id} is retried {waited:?} after failure {count}"));
             }
         }
@@ -123,9 +137,11 @@ impl Attempts {
     fn ended(&self, leader: LeaderId, id: InvocationId, service: &str, last: Option<&Effect>) {
         let mut state = self.state.lock();
         if matches!(last, Some(Effect::Failed(failure)) if failure.retry == Retry::Policy) && always_fails(service) {
-            let (count, at) = state.failures.entry((id, leader)).or_insert((0, now()));
-            *count += 1;
-            *at = now();
+            let none = Failures { count: 0, streak: 0, last_at: now() };
+            let failures = state.failures.entry((id, leader)).or_insert(none);
+            failures.count += 1;
+            failures.streak += 1;
+            failures.last_at = now();
         } else if service == "Climber" && matches!(last, Some(Effect::Failed(_))) {
             // The connection can break while the handler works, which then fails unnoticed.
             self.visits.excuse(id, 1);
