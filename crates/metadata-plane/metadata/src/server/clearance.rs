@@ -11,7 +11,7 @@ pub enum Quarantine {
         address: String,
     },
     /// A cluster that was restored from a backup of this one has taken the place of a member, and this cluster has not
-    /// run since.
+    /// run since. This lasts until the server stops, or until a peer serves again.
     Restored {
         /// The address of that member.
         address: String,
@@ -31,7 +31,7 @@ impl std::fmt::Display for Quarantine {
                 f,
                 "a cluster that was restored from a backup of this one has replaced its node at {address}; to join that \
                  cluster, move this data directory away and start again; to continue with this data instead, stop that \
-                 cluster"
+                 cluster, and then restart the nodes that wait"
             ),
         }
     }

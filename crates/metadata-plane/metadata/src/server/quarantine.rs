@@ -119,7 +119,9 @@ impl Core {
             |reply: &pb::IdentifyReply| reply.fingerprint == self.fingerprint() && reply.start != self.start();
         let peers: Vec<&Answer> = answers.iter().filter(|answer| is_peer(&answer.reply)).collect();
         let quarantine = self.find_original(&peers).or_else(|| self.find_restore(&members, &peers, answers));
-        quarantine.map_or(Clearance::Granted, Clearance::Quarantined)
+        // The restored cluster can be silent for a restart. Only a peer that serves shows that this one has continued.
+        let earlier = self.quarantine().filter(|_| !peers.iter().any(|peer| peer.reply.is_registered));
+        quarantine.or(earlier).map_or(Clearance::Granted, Clearance::Quarantined)
     }
 
     /// Only the address of the last run counts. Otherwise an original that lists its copy would wait for it.

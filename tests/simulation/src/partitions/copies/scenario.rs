@@ -203,6 +203,9 @@ impl<'a> Day<'a> {
             self.cluster.run_for(NOTICED_AFTER)?;
             self.count_quarantines();
             self.stop(vec![self.console])?;
+            // As the message of a waiting node advises.
+            let waiting = self.originals().into_iter().filter(|host| self.cluster.quarantine(*host).is_some());
+            self.stop(waiting.collect())?;
             hosts.retain(|host| *host != self.console);
             hosts.push(displaced);
         }

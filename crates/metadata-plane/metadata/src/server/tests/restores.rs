@@ -29,7 +29,7 @@ async fn lost_and_restored(name: &'static str) -> [Machine; 3] {
 }
 
 #[test]
-fn old_nodes_wait_beside_a_restored_cluster_and_continue_when_it_stops() {
+fn old_nodes_wait_beside_a_restored_cluster_until_they_are_restarted_without_it() {
     simulate(async {
         let [mut second, mut third, restored] = lost_and_restored("n1").await;
         second.start().await;
@@ -46,8 +46,14 @@ fn old_nodes_wait_beside_a_restored_cluster_and_continue_when_it_stops() {
             ["n2", "n3"].map(|address| (address.to_owned(), Relation::SourceOfRestore)).into()
         );
         assert!(!conflicts.is_outnumbered);
+
         restored.stop().await;
-        until("the registrations", || joins.iter().all(|join| join.is_finished())).await;
+        sleep(SETTLE_TIME).await;
+        assert!(joins.iter().all(|join| !join.is_finished()), "the restored cluster may only be restarting");
+        second.restart().await;
+        third.restart().await;
+        second.join().await;
+        third.join().await;
     });
 }
 
@@ -136,6 +142,9 @@ fn an_old_node_without_a_server_does_not_become_a_member_of_the_restored_cluster
         assert!(abide_clock::timeout(SETTLE_TIME, worker.join_as_client()).await.is_err());
         assert_eq!(restored.server().nodes().members().count(), 1);
         restored.stop().await;
+        second.restart().await;
+        third.restart().await;
+        second.join().await;
         worker.join_as_client().await.unwrap();
     });
 }
