@@ -309,9 +309,9 @@ impl AdminError {
             Self::BodyStalled => Code::BodyTimedOut,
             Self::DeploymentExists(_)
             | Self::KafkaCluster(KafkaClusterError::Exists(_))
-            | Self::Subscription(SubscriptionError::Exists(_) | SubscriptionError::Second { .. }) => {
-                Code::AlreadyExists
-            }
+            | Self::Subscription(
+                SubscriptionError::Exists(_) | SubscriptionError::Second { .. } | SubscriptionError::GroupInUse(_),
+            ) => Code::AlreadyExists,
             Self::Rules(_) | Self::EntryChanged(_) | Self::Schedule(ScheduleError::Conflict { .. }) => {
                 Code::VersionConflict
             }

@@ -130,6 +130,13 @@ pub(crate) fn limit_prefetch(properties: &mut KafkaProperties, share_bytes: usiz
     properties.entry("queued.max.messages.kbytes".to_owned()).or_insert_with(|| kib.to_string());
 }
 
+/// Makes a static member's id unique to this node. Kafka lets consumers with the same id displace each other.
+pub(crate) fn name_instance(properties: &mut KafkaProperties, node_name: &str) {
+    if let Some(id) = properties.get_mut("group.instance.id") {
+        *id = format!("{id}-{node_name}");
+    }
+}
+
 fn config(properties: &KafkaProperties, environment_has_authorities: bool) -> ClientConfig {
     let mut config = ClientConfig::new();
     let sessions = if has_consumer_protocol(properties) { &[][..] } else { &SESSIONS[..] };
@@ -324,6 +331,17 @@ mod tests {
         let given = given.map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
         let config = config(&given.collect(), environment);
         config.get(name).map(str::to_owned)
+    }
+
+    #[test]
+    fn each_node_is_another_static_member() {
+        let named = |given: &[(&str, &str)]| {
+            let mut properties = given.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+            name_instance(&mut properties, "node2");
+            properties.remove("group.instance.id")
+        };
+        assert_eq!(named(&[("group.instance.id", "shop")]).as_deref(), Some("shop-node2"));
+        assert_eq!(named(&[]), None);
     }
 
     #[test]

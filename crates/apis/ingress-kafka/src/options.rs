@@ -3,9 +3,11 @@
 use abide_encryption::SecretHeaders;
 use abide_telemetry::Tracer;
 
-/// Limits and tracing of the Kafka ingress.
+/// The settings of the Kafka ingress on one node.
 #[derive(Debug, Clone)]
 pub struct KafkaOptions {
+    /// The name of this node.
+    pub node_name: String,
     /// Maximum size of the records of one subscription that were read and are not accepted yet.
     pub inflight_bytes_max: usize,
     /// Memory for the records that clients fetch in advance, and as much again for those that are not accepted yet.
@@ -31,6 +33,7 @@ impl KafkaOptions {
 impl Default for KafkaOptions {
     fn default() -> Self {
         Self {
+            node_name: String::new(),
             inflight_bytes_max: 4 << 20,
             memory_bytes: 256 << 20,
             batch_bytes_max: 256 << 10,

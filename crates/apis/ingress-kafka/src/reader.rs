@@ -88,6 +88,7 @@ impl Reader {
         self.continuity().verdict().map_err(|reused| reused.to_string())?;
         client::check_brokers(&self.properties)?;
         client::limit_prefetch(&mut properties, self.options.memory_bytes);
+        client::name_instance(&mut properties, &self.options.node_name);
         let tokens = match Account::take(&mut properties) {
             Some(account) => match stop.run_until_cancelled(Tokens::start(account)).await {
                 Some(tokens) => Some(tokens?),

@@ -81,6 +81,12 @@ pub enum SubscriptionError {
         /// An id for a second one.
         unused: SubscriptionId,
     },
+    /// Kafka would divide the records between two handlers.
+    #[error(
+        "{0} reads this topic with the same consumer group, so each handler would get only a part of the records. Give \
+         each subscription its own `group.id`, or delete that one first."
+    )]
+    GroupInUse(SubscriptionId),
     /// The source names an unknown cluster.
     #[error("Kafka cluster '{name}' not found. Available clusters: {known:?}")]
     ClusterNotFound {
@@ -116,6 +122,7 @@ impl SubscriptionError {
         match self {
             Self::Exists(_) | Self::HandlerNotFound(_) | Self::NotPublic(_) => Some(ErrorCode::Meta0009),
             Self::Second { .. }
+            | Self::GroupInUse(_)
             | Self::ClusterNotFound { .. }
             | Self::GroupNotChosen(_)
             | Self::Unsupported(_)

@@ -431,6 +431,7 @@ fn kafka_cluster(config: &KafkaClusterConfig) -> (String, KafkaCluster) {
 pub(crate) fn kafka(config: &Config, tracer: Tracer, secret_headers: SecretHeaders) -> KafkaOptions {
     let ingestion = &config.ingress.ingestion;
     KafkaOptions {
+        node_name: config.node_name.clone(),
         inflight_bytes_max: ingestion.inflight_memory_budget.as_usize(),
         memory_bytes: config.ingress.memory_limit.as_usize(),
         batch_bytes_max: ingestion.request_batch_size.as_usize(),

@@ -36,10 +36,9 @@ async fn another_member_of_the_group_is_reported_for_as_long_as_it_takes_records
     setup.subscribe("k/orders", json!({ "group.id": "shop" })).await;
     let second =
         json!({ "source": "kafka://k/orders", "sink": "service://Plain/take", "options": { "group.id": "shop" } });
-    let (id, warning) = setup.create(&second).await;
-    assert!(warning.contains("the same consumer group"), "{warning}");
-    observe::problem(&setup.cluster, 0, SHARED).await;
-    setup.unsubscribe(&id).await;
+    let url = format!("{}/subscriptions", setup.cluster.admin(0));
+    let refused = setup.cluster.api().post(&url, &second).await.expect_status(409).text();
+    assert!(refused.contains("the same consumer group"), "{refused}");
     observe::healthy(&setup.cluster).await;
 
     let former = setup.broker.consumer("shop");
@@ -49,6 +48,9 @@ async fn another_member_of_the_group_is_reported_for_as_long_as_it_takes_records
         setup.cluster.tool(0, "status").await.stdout.contains("reads only 4 of the 6 partitions")
     };
     until("the former consumer is reported", is_reported).await;
+    observe::problem(&setup.cluster, 0, SHARED).await;
+    drop(former);
+    observe::healthy(&setup.cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use abide_access::Handler;
 use abide_admin_types::services::SchemaInfo;
-use abide_schema::{KafkaProperties, Schema, Subscription, SubscriptionError};
+use abide_schema::{KafkaProperties, Subscription, SubscriptionError};
 use abide_types::{SubscriptionId, Timestamp};
 use axum::extract::{Extension, Path, State};
 use axum::response::{IntoResponse, Response};
@@ -115,6 +115,10 @@ async fn create(
                 if !has_id && let Some(other) = schema.subscriptions_beside(&wanted).next() {
                     return Err(SubscriptionError::Second { existing: other.id, unused: wanted.id }.into());
                 }
+                let added = next.subscription(wanted.id).ok_or(AdminError::SubscriptionNotFound(wanted.id))?;
+                if let Some(other) = next.subscriptions_in_group_of(added).next() {
+                    return Err(SubscriptionError::GroupInUse(other.id).into());
+                }
                 Ok(next)
             }
         })
@@ -129,7 +133,6 @@ async fn create(
     } else {
         warnings.add(&format!("the subscription exists already as {id}; delete it first to read the topic again"));
     }
-    warn_of_shared_group(&schema, subscription, &warnings);
     // Until then, only its timestamp tells whether a record is newer than the subscription.
     if let Some((observer, properties)) = context.observer.as_ref().zip(schema.consumer_properties(subscription))
         && !observer.awaits_start(subscription, &properties).await
@@ -154,17 +157,6 @@ pub(super) fn reject_masks<'a>(
             Err(AdminError::Field { field, reason: format!("'{name}' is masked as in a response; use its real value") })
         }
         None => Ok(()),
-    }
-}
-
-/// Warns if a subscription would take records away from another one.
-fn warn_of_shared_group(schema: &Schema, subscription: &Subscription, warnings: &Warnings) {
-    if let Some(other) = schema.subscriptions_in_group_of(subscription).next() {
-        warnings.add(&format!(
-            "{} reads the same topic with the same consumer group, so each handler gets only a part of the records; \
-             give each subscription its own `group.id`",
-            other.id
-        ));
     }
 }
 

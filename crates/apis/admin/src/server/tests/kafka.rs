@@ -255,6 +255,24 @@ async fn a_second_subscription_of_a_topic_and_a_handler_needs_its_own_id() {
 }
 
 #[tokio::test]
+async fn two_handlers_cannot_read_a_topic_with_one_group() {
+    let api = with_a_cluster().await;
+    api.services.lock().unwrap()[0]["handlers"] = json!([{"name": "greet"}, {"name": "audit"}]);
+    api.register(json!({"uri": "http://other:9080/"})).await;
+    let create = async |topic: &str, handler: &str, group: &str| {
+        let source = format!("kafka://my-cluster/{topic}");
+        let sink = format!("service://greeter/{handler}");
+        api.ask("POST", "/subscriptions", json!({"source": source, "sink": sink, "options": {"group.id": group}})).await
+    };
+    assert_eq!(create("orders", "greet", "shop").await.0, 201);
+    let (status, text) = create("orders", "audit", "shop").await;
+    assert!(status == 409 && text.contains("its own `group.id`"), "{status} {text}");
+    assert_eq!(api.schema().subscriptions().count(), 1);
+    assert_eq!(create("orders", "audit", "audit").await.0, 201);
+    assert_eq!(create("refunds", "audit", "shop").await.0, 201);
+}
+
+#[tokio::test]
 async fn a_subscription_can_be_created_again_with_its_id() {
     let api = with_a_cluster().await;
     let id = "sub_13unt3m5iEdxEdREQi5W8eZ";
