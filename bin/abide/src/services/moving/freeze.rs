@@ -50,7 +50,7 @@ pub(super) async fn freeze(source: &Source, group: &[Service]) -> Result<(), Fai
         let is_busy = source.count(&running).await? > 0;
         quiet_rounds = if has_paused || is_busy { 0 } else { quiet_rounds + 1 };
         if quiet_rounds == 0 && Instant::now() >= deadline {
-            return Err(unfinished::refusal(source).await?);
+            return Err(unfinished::refusal(source, unfinished::CONDITION).await?);
         }
         if is_busy {
             change_queues(source, &to_resume, "resume").await?;

@@ -36,17 +36,19 @@ pub(super) async fn wait_for_oldest(source: &Source) -> Result<(), Failure> {
     let deadline = Instant::now() + PATIENCE;
     while source.count(&source.invocations(&watched)).await? > 0 {
         if Instant::now() >= deadline {
-            return Err(refusal(source).await?);
+            // Later ones may merely happen to run, so they count only if there are too many to watch.
+            let stuck = if ids.len() < WATCHED_MAX { &watched } else { CONDITION };
+            return Err(refusal(source, stuck).await?);
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
 
-/// Lists the invocations, and returns the failure that explains them.
-pub(super) async fn refusal(source: &Source) -> Result<Failure, Failure> {
-    let total = source.count(&source.invocations(CONDITION)).await?;
-    list(source, CONDITION).await?;
+/// Lists the invocations that match `condition`, and returns the failure that explains them.
+pub(super) async fn refusal(source: &Source, condition: &str) -> Result<Failure, Failure> {
+    let total = source.count(&source.invocations(condition)).await?;
+    list(source, condition).await?;
     Ok(Failure::Negative {
         message: format!("Restate still has {} that cannot move", count(total, "started invocation")),
         hint: Some(
