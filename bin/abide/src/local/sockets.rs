@@ -4,15 +4,17 @@ use std::collections::{BTreeSet, HashSet};
 use std::fs;
 use std::io;
 
-const ESTABLISHED: &str = "01";
-const LISTENING: &str = "0A";
+use procfs_core::net::{TcpNetEntries, TcpNetEntry, TcpState};
+use procfs_core::process::{FDTarget, Stat};
+use procfs_core::{ExplicitSystemInfo, FromRead as _, FromReadSI as _};
 
-/// A line of `/proc/net/tcp`.
-struct Socket {
-    port: u16,
-    state: String,
-    inode: u64,
-}
+/// The tables of sockets need only the byte order.
+const SYSTEM: ExplicitSystemInfo = ExplicitSystemInfo {
+    is_little_endian: cfg!(target_endian = "little"),
+    boot_time_secs: 0,
+    ticks_per_second: 0,
+    page_size: 0,
+};
 
 /// The ports on which a process and its descendants listen.
 pub(crate) fn listening_ports(process: u32) -> io::Result<Vec<u16>> {
@@ -21,34 +23,24 @@ pub(crate) fn listening_ports(process: u32) -> io::Result<Vec<u16>> {
         inodes.extend(socket_inodes(process));
     }
     let sockets = sockets()?.into_iter();
-    let listening = sockets.filter(|socket| socket.state == LISTENING);
+    let listening = sockets.filter(|socket| socket.state == TcpState::Listen);
     let own = listening.filter(|socket| inodes.contains(&socket.inode));
-    let ports: BTreeSet<_> = own.map(|socket| socket.port).collect();
+    let ports: BTreeSet<_> = own.map(|socket| socket.local_address.port()).collect();
     Ok(ports.into_iter().collect())
 }
 
 /// Whether a client is connected to a port of this machine.
 pub(crate) fn has_connections(port: u16) -> io::Result<bool> {
     let mut sockets = sockets()?.into_iter();
-    Ok(sockets.any(|socket| socket.port == port && socket.state == ESTABLISHED))
+    Ok(sockets.any(|socket| socket.local_address.port() == port && socket.state == TcpState::Established))
 }
 
-fn sockets() -> io::Result<Vec<Socket>> {
-    let mut table = fs::read_to_string("/proc/net/tcp")?;
+fn sockets() -> io::Result<Vec<TcpNetEntry>> {
+    let read = |path| TcpNetEntries::from_file(path, &SYSTEM).map(|table| table.0);
+    let mut sockets = read("/proc/net/tcp").map_err(io::Error::other)?;
     // Missing if IPv6 is disabled.
-    table += &fs::read_to_string("/proc/net/tcp6").unwrap_or_default();
-    Ok(table.lines().filter_map(parse).collect())
-}
-
-/// Parses `sl local_address rem_address st tx:rx tr:tm retrnsmt uid timeout inode …`.
-fn parse(line: &str) -> Option<Socket> {
-    let mut fields = line.split_whitespace();
-    let (_, port) = fields.nth(1)?.rsplit_once(':')?;
-    Some(Socket {
-        port: u16::from_str_radix(port, 16).ok()?,
-        state: fields.nth(1)?.to_owned(),
-        inode: fields.nth(5)?.parse().ok()?,
-    })
+    sockets.extend(read("/proc/net/tcp6").unwrap_or_default());
+    Ok(sockets)
 }
 
 /// The inodes of the sockets that a process has open. Empty if it has exited.
@@ -57,9 +49,9 @@ fn socket_inodes(process: u32) -> Vec<u64> {
         return Vec::new();
     };
     let links = files.filter_map(|file| fs::read_link(file.ok()?.path()).ok());
-    let inodes = links.filter_map(|link| {
-        let inode = link.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?;
-        inode.parse().ok()
+    let inodes = links.filter_map(|link| match link.to_str()?.parse() {
+        Ok(FDTarget::Socket(inode)) => Some(inode),
+        _ => None,
     });
     inodes.collect()
 }
@@ -81,10 +73,7 @@ fn with_descendants(process: u32) -> io::Result<Vec<u32>> {
 }
 
 fn parent_of(process: u32) -> Option<u32> {
-    let stat = fs::read_to_string(format!("/proc/{process}/stat")).ok()?;
-    // The name of the program is in parentheses and can contain any characters.
-    let (_, fields) = stat.rsplit_once(')')?;
-    fields.split_whitespace().nth(1)?.parse().ok()
+    Stat::from_file(format!("/proc/{process}/stat")).ok()?.ppid.try_into().ok()
 }
 
 #[cfg(test)]

@@ -3,6 +3,8 @@
 //! Each page becomes a `data` event and a `control` event. Both have the offset after the page as their id, which a
 //! browser sends when it reconnects. It therefore sees each message once, even if the connection breaks between the
 //! two.
+//!
+//! axum's `Event` gives its bytes only to axum's own response, which the ingress does not use.
 
 use std::io::Write as _;
 
