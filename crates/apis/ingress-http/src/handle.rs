@@ -598,7 +598,7 @@ fn arrival() -> Arrival {
     let at = Timestamp::from_system(abide_clock::time_of_day());
     let random = rand::random::<u128>() & ((1 << RANDOM_BITS) - 1);
     let ulid = u128::from(at.0) << RANDOM_BITS | random;
-    Arrival { at, unique: with_mark(ulid, true) }
+    Arrival { at, unique: with_mark(ulid) }
 }
 
 #[cfg(test)]

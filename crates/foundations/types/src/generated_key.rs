@@ -22,13 +22,9 @@ pub(crate) const TIME_BYTES: usize = 6;
 /// after the mark are the beginning of the partition key.
 const WIDTH_SHIFT: u32 = 123;
 
-/// Gives a ULID the mark, which leaves it 60 random bits, or ensures that it lacks the mark.
-pub fn with_mark(ulid: u128, is_marked: bool) -> u128 {
-    match is_marked {
-        true => ulid & !MARK_MASK | MARK << MARK_SHIFT,
-        false if has_mark(ulid) => ulid ^ 1 << MARK_SHIFT,
-        false => ulid,
-    }
+/// Gives a ULID the mark, which leaves it 60 random bits.
+pub fn with_mark(ulid: u128) -> u128 {
+    ulid & !MARK_MASK | MARK << MARK_SHIFT
 }
 
 fn has_mark(ulid: u128) -> bool {
@@ -91,7 +87,7 @@ mod tests {
             number: u16,
         ) {
             for partition in [0, number % count, count - 1].map(PartitionId) {
-                let ulid = with_partition(with_mark(ulid, true), &service, partition, count);
+                let ulid = with_partition(with_mark(ulid), &service, partition, count);
                 let parsed = parse_generated_key(generated_key(ulid, &mut [0; ULID_LEN]));
                 let key = parsed.and_then(|ulid| selected_partition_key(ulid, &service));
                 prop_assert_eq!(key.map(|key| partition_of(key, count)), Some(partition));
@@ -100,10 +96,10 @@ mod tests {
 
         #[test]
         fn only_marked_keys_are_recognized(ulid: u128) {
-            let marked = with_mark(ulid, true);
+            let marked = with_mark(ulid);
             let text = &mut [0; ULID_LEN];
             prop_assert_eq!(parse_generated_key(generated_key(marked, text)), Some(marked));
-            for unmarked in [ulid, marked].map(|ulid| with_mark(ulid, false)) {
+            for unmarked in [ulid, marked ^ 1 << MARK_SHIFT].into_iter().filter(|ulid| !has_mark(*ulid)) {
                 prop_assert_eq!(parse_generated_key(generated_key(unmarked, text)), None);
             }
         }

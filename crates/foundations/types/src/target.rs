@@ -211,7 +211,7 @@ mod tests {
     #[test]
     fn ids_of_generated_keys_sort_by_time_and_differ_between_handlers() {
         let id = |handler, millis: u128| {
-            let ulid = crate::with_mark(millis << 80, true);
+            let ulid = crate::with_mark(millis << 80);
             let text = &mut [0; 26];
             let object = target("counter", Some("k1"), handler, HandlerKind::Exclusive);
             object.invocation_id(Some(crate::generated_key(ulid, text)), 0)

@@ -69,7 +69,7 @@ pub enum Refusal {
     #[error("calls of this handler arrive faster than they can start")]
     Handler,
     /// One of the call's parties holds too many of the ingress's connections or too much of its memory. The ingress
-    /// decides this, but leaders of earlier releases also refuse calls with this reason.
+    /// decides this.
     #[error("the node has no room for more waiting calls")]
     Room,
 }

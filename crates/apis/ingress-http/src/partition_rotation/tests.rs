@@ -35,7 +35,7 @@ fn partition(service: &str, keys: ServiceKeys, key: Option<&str>, random: u128, 
 /// The partition of call `number` without a key. The nodes take turns.
 fn steered(rotation: &PartitionRotation, service: &str, turn: u64, number: u32) -> u16 {
     let at = Timestamp(turn * TURN_MS);
-    let unique = with_mark(u128::from(at.0) << 80 | random(number), true);
+    let unique = with_mark(u128::from(at.0) << 80 | random(number));
     let choose = |nodes: &[NodeId]| number as usize % nodes.len();
     let unique = rotation.steer(service, Arrival { at, unique }, choose);
     let key = generated_key(unique, &mut [0; ULID_LEN]).to_owned();
