@@ -563,7 +563,7 @@ finish_start() {
     status
     say "web UI: $(web_ui 1)"
     [[ $(abidectl upgrade status --json 2>/dev/null | field state) != waiting ]] ||
-        say "this cluster can still return to its former release; to enable the new features now, run: abidectl upgrade finalize"
+        say "the upgrade of this cluster is not finalized; to enable the new features now, run: abidectl upgrade finalize"
     is_secure || return 0
     say "certificates: $certificates, token of the administrator: $(admin_token)"
     say "for other users and programs: export ABIDE_CACERT=$certificates/ca.pem ABIDE_TOKEN=$(admin_token) \\"

@@ -166,7 +166,7 @@ pub(crate) enum LogFilterCommand {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Upgrade {
-    /// Show whether nodes can still return to the former release, and until when
+    /// Show whether nodes can still return to the last release, and until when
     Status,
     /// Postpone the finalization until you run `abidectl upgrade finalize`
     Hold,

@@ -2,6 +2,7 @@
 
 use abide_rpc::proto::cluster::UpgradeStatus;
 use abide_rpc::proto::operations::{FinalizeUpgradeRequest, HoldUpgradeRequest};
+use abide_types::Feature;
 use serde_json::json;
 
 use crate::cli::{Cli, Upgrade};
@@ -38,7 +39,9 @@ fn show(upgrade: &UpgradeStatus, json: bool) -> String {
     let (state, first) = match (waiting.is_empty(), outdated_nodes.is_empty()) {
         (true, _) => ("finalized", "The cluster is finalized: no node can return to an earlier release.".to_owned()),
         (false, false) => ("upgrading", format!("The upgrade has not reached {}.", nodes(outdated_nodes))),
-        (false, true) => ("waiting", "All nodes are upgraded, and can still return to the former release.".to_owned()),
+        (false, true) => {
+            ("waiting", format!("All nodes are upgraded, and can still return to release {}.", Feature::FLOOR_RELEASE))
+        }
     };
     if json {
         return json_lines([json!({

@@ -164,6 +164,9 @@ impl Feature {
     /// The version of the state machine in the last release. A node raises its cluster to it before anything else starts.
     pub const FLOOR: u32 = 12;
 
+    /// The release that has this version. It is the only one to which the nodes of an upgraded cluster can return.
+    pub const FLOOR_RELEASE: &str = "0.8.0";
+
     /// The version of the state machine in this program.
     pub const LATEST: u32 = 13;
 

@@ -17,8 +17,6 @@ use semver::Version;
 
 use crate::background::peers;
 
-/// The first release that supports the floor, as its major and minor number.
-const FLOOR_RELEASE: (u64, u64) = (0, 8);
 /// A member that accepts no connection within this time counts as stopped.
 const CONNECTED_WITHIN: Duration = Duration::from_secs(2);
 /// Pause after a failed attempt to write the floor.
@@ -86,7 +84,8 @@ async fn refuse_older_members(view: &View, fabric: &Arc<Fabric>) -> Result<(), O
 }
 
 fn supports_floor(program: &str) -> bool {
-    Version::parse(program).is_ok_and(|version| (version.major, version.minor) >= FLOOR_RELEASE)
+    let release_of = |text| Version::parse(text).ok().map(|version| (version.major, version.minor));
+    release_of(program) >= release_of(Feature::FLOOR_RELEASE)
 }
 
 #[cfg(test)]

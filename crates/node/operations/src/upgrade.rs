@@ -2,7 +2,7 @@
 
 use abide_metadata::{ClusterDocument, Document as _, Metadata, Nodes, Txn, Upgrade};
 use abide_rpc::proto::operations::Plan;
-use abide_types::NodeId;
+use abide_types::{Feature, NodeId};
 
 use super::cluster_snapshot::ClusterSnapshot;
 use super::commit;
@@ -55,6 +55,6 @@ fn plan(
         return Err(OperationError::NotUpgraded { nodes: list_nodes(missing) });
     }
     let enabled = format!("The cluster will enable: {}.", status.waiting.join(", "));
-    let lines = vec![enabled, "No node can return to the former release afterwards.".to_owned()];
+    let lines = vec![enabled, format!("No node can return to release {} afterwards.", Feature::FLOOR_RELEASE)];
     Ok(Plan { lines, nothing_to_do: false })
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use abide_rpc::proto::cluster::{ClusterStatus, NodeEntry, NodeStatus};
 use abide_rpc::{NodeMembership, Phase};
-use abide_types::{PartitionId, Role};
+use abide_types::{Feature, PartitionId, Role};
 
 use super::links::{self, Obstacle};
 use super::report::{Report, Severity, duration, has_role, is_reachable, node_name, node_subject, time};
@@ -272,7 +272,7 @@ pub(super) fn check_upgrade(cluster: &ClusterStatus, report: &mut Report) {
             "wait, or run `abidectl upgrade finalize` to do it now; `abidectl upgrade hold` postpones it",
         )
     };
-    let message = format!("nodes can still return to the former release; the upgrade {end}");
+    let message = format!("nodes can still return to release {}; the upgrade {end}", Feature::FLOOR_RELEASE);
     report
         .add(Severity::Notice, "upgrade-not-finalized", vec!["cluster".to_owned()], message, advice)
         .with("time", &at);
