@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
@@ -49,6 +50,8 @@ pub struct Options {
     /// Runs each node in its own network namespace, where it trusts the test. If `None`, all nodes use the loopback
     /// interface.
     pub network: Option<Arc<Network>>,
+    /// The address of all nodes without a `network`, instead of 127.0.0.1. Only Linux has other addresses on loopback.
+    pub loopback: Option<Ipv4Addr>,
     /// Additional environment variables of single nodes.
     pub environment: BTreeMap<usize, Vec<(String, String)>>,
 }
@@ -230,7 +233,7 @@ impl Cluster {
     fn host(&self, node: usize) -> String {
         match &self.options.network {
             Some(network) => network.address(node),
-            None => "127.0.0.1".to_owned(),
+            None => self.options.loopback.unwrap_or(Ipv4Addr::LOCALHOST).to_string(),
         }
     }
 

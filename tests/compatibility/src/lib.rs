@@ -12,8 +12,10 @@ mod release;
 mod replicas;
 mod script;
 mod services;
+mod shape;
 mod work;
 
 pub use draws::Draws;
 pub use release::{Programs, Release};
 pub use replicas::compare_replicas;
+pub use shape::Shape;

@@ -1,7 +1,6 @@
-//! The cluster of all recordings: two nodes with one partition each and no other replicas.
-//!
-//! While the second node is stopped, messages to its partition stay in the outbox of the first one. Start at [`Nodes`].
+//! The cluster of a recording. Start at [`Nodes`].
 
+use std::net::Ipv4Addr;
 use std::ops::Range;
 
 use abide_test_cluster::observe::{eventually, require};
@@ -11,6 +10,7 @@ use serde_json::json;
 use crate::release::Programs;
 use crate::script::Request;
 use crate::services::{Era, Services, URI};
+use crate::shape::Shape;
 
 /// Results are retained for a century, so that the recordings do not expire.
 const CONFIG: &str = r#"
@@ -29,6 +29,8 @@ default-retry-policy.initial-interval = "1h"
 default-retry-policy.max-interval = "1h"
 shutdown-timeout = "10s"
 "#;
+/// No test listens here, so a server that asks at the recorded addresses of its peers disturbs none.
+const RECORDED_HOST: Ipv4Addr = Ipv4Addr::new(127, 0, 9, 1);
 /// Without a key, a backup leaves out the secret headers.
 const BACKUP_KEY: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 
@@ -40,33 +42,38 @@ pub(crate) struct Nodes {
 }
 
 impl Nodes {
-    /// The number of nodes in a recording.
-    pub(crate) const RECORDED: usize = 2;
-
     /// Creates a new cluster.
-    pub(crate) async fn create(programs: Programs) -> Nodes {
-        let mut nodes = Nodes::prepare(Self::RECORDED, programs, Era::Before, false).await;
+    pub(crate) async fn create(shape: Shape, programs: Programs) -> Nodes {
+        let mut nodes = Nodes::prepare(shape, programs, Era::Before, false).await;
         nodes.form().await;
+        match shape {
+            Shape::Single => {}
+            Shape::Split => nodes.split().await,
+            Shape::Replicated => nodes.wait_for("partitions list --replicas", "state", "active", 6).await,
+        }
+        nodes
+    }
+
+    async fn split(&self) {
         for (partition, node) in [(0, "node1"), (1, "node2")] {
             let place = format!("partitions placement set {partition} --replicas {node} --freeze recording");
-            nodes.programs.operate(&nodes.cluster, &place).await;
+            self.programs.operate(&self.cluster, &place).await;
         }
         eventually("the partitions have moved", async || {
             let list = "partitions list --replicas";
-            let rows = nodes.programs.try_operate(&nodes.cluster, list).await?;
+            let rows = self.programs.try_operate(&self.cluster, list).await?;
             let leaders = rows.iter().map(|row| json!([row["node_name"], row["role"], row["state"]]));
             let leaders = json!(leaders.collect::<Vec<_>>());
             let placed = leaders == json!([["node1", "leader", "active"], ["node2", "leader", "active"]]);
             require(placed, leaders)
         })
         .await;
-        nodes
     }
 
-    /// Registers the services and waits until the second node knows them.
+    /// Registers the services and waits until the last node knows them.
     pub(crate) async fn register(&self) {
         self.cluster.register(URI).await;
-        let url = format!("{}/restate/health", self.cluster.ingress(1));
+        let url = format!("{}/restate/health", self.cluster.ingress(self.cluster.len() - 1));
         eventually(&url, async || {
             let health = self.cluster.api().get(&url).await.text();
             health.contains("Work").then_some(()).ok_or(health)
@@ -75,25 +82,21 @@ impl Nodes {
     }
 
     /// Configures the nodes without starting them. Their snapshots are in the folder `snapshots` of the cluster.
-    pub(crate) async fn prepare(count: usize, programs: Programs, era: Era, unprovisioned: bool) -> Nodes {
+    pub(crate) async fn prepare(shape: Shape, programs: Programs, era: Era, unprovisioned: bool) -> Nodes {
         let services = Services::start(era).await;
         let before = if era == Era::Before { CONFIG_BEFORE } else { "" };
         let options = Options {
             config: format!("{CONFIG}{before}worker.invoker.http-proxy = \"{}\"", services.proxy),
             unprovisioned,
+            loopback: (era == Era::Before && shape != Shape::Split).then_some(RECORDED_HOST),
             ..Options::default()
         };
-        let mut cluster = Cluster::prepare(count, options);
+        let mut cluster = Cluster::prepare(shape.roles().len(), options);
         let snapshots = format!("file://{}/snapshots", cluster.folder().display());
         std::fs::create_dir(cluster.folder().join("snapshots")).expect("create a folder");
         let key_file = format!("{}/backup.key", cluster.folder().display());
         std::fs::write(&key_file, BACKUP_KEY).expect("write the key");
-        let roles = [
-            r#"["metadata-server", "log-server", "worker", "http-ingress", "admin"]"#,
-            r#"["log-server", "worker", "http-ingress"]"#,
-            r#"["metadata-server", "log-server", "worker", "http-ingress"]"#,
-        ];
-        for (node, roles) in roles.into_iter().take(count).enumerate() {
+        for (node, &roles) in shape.roles().iter().enumerate() {
             let variables = [
                 ("ABIDE_ROLES", roles),
                 ("ABIDE_WORKER__SNAPSHOTS__DESTINATION", &snapshots),
@@ -102,7 +105,7 @@ impl Nodes {
             let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
             let mut variables = Vec::from(variables);
             let (name, value) = match era {
-                // The first node forms the cluster before the second one starts.
+                // The first node forms the cluster before the others start.
                 Era::Before => ("ABIDE_AUTO_PROVISION_TIMEOUT", "0s"),
                 // Recorded data has last run at other ports.
                 Era::After => ("ABIDE_ACCEPT_NEW_ADDRESS", "true"),
@@ -124,12 +127,11 @@ impl Nodes {
         self.wait_until_active().await;
     }
 
-    /// Lets the first node form a cluster, adds the second one, and waits until all partitions serve.
+    /// Lets the first node form a cluster, adds the others, and waits until all partitions serve.
     async fn form(&mut self) {
         self.cluster.start_node(0);
         self.wait_for("nodes list", "liveness", "alive", 1).await;
-        self.cluster.start_node(1);
-        self.wait_until_active().await;
+        self.start(1..self.cluster.len()).await;
     }
 
     /// Waits until all partitions serve.

@@ -96,7 +96,10 @@ impl<'a> Work<'a> {
             work.request_settings().await;
         }
         if nodes.has_route("/api/v1/figures").await {
-            work.expiring_workflow().await;
+            // A single node has no peer that confirms the jump of ten years, so it deletes nothing for an hour.
+            if nodes.cluster.len() > 1 {
+                work.expiring_workflow().await;
+            }
             work.contested_workflow().await;
         }
         work.script

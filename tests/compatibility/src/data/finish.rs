@@ -2,18 +2,20 @@
 
 use std::fs;
 use std::ops::Range;
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
 use abide_test_cluster::{Cluster, observe};
 use abide_types::Feature;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::{BACKUP, KILLED, SCRIPT, STOPPED};
 use crate::nodes::Nodes;
 use crate::release::{Programs, Release};
 use crate::script::{Request, Script};
 use crate::services::Era;
+use crate::shape::Shape;
 
 /// The time from the first start to the first kill.
 const FIRST_KILL_AFTER: Duration = Duration::from_millis(20);
@@ -36,27 +38,25 @@ pub enum Source {
 /// What happens to the cluster before the test finishes the work.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Course {
-    /// The nodes start once. A backup is restored on one node.
+    /// The nodes start once.
     Plain,
     /// An operator finalizes the upgrade.
     Finalized,
     /// The nodes are killed again and again, each time later, until they have completed a start.
     Killed,
-    /// The cluster has three nodes, and each partition gets a replica on each of them.
-    Replicated,
 }
 
 /// Finishes the recorded work. Panics if a result is wrong, or if a recorded step runs again.
-pub async fn finish(release: &Release, source: Source, course: Course) {
-    println!("finishing the work of {} from {source:?}, {course:?}", release.commit);
-    let count = if course == Course::Replicated { 3 } else { Nodes::RECORDED };
-    let mut nodes = Nodes::prepare(count, Programs::current(), Era::After, source == Source::Backup).await;
-    let mut script = unpack(&nodes, release, source);
-    let running = if source == Source::Backup && course != Course::Replicated { 0..1 } else { 0..count };
+pub async fn finish(release: &Release, shape: Shape, source: Source, course: Course) {
+    println!("finishing the work of {} on {shape:?} from {source:?}, {course:?}", release.commit);
+    let mut nodes = Nodes::prepare(shape, Programs::current(), Era::After, source == Source::Backup).await;
+    let mut script = unpack(&nodes, &shape.folder(release), source);
+    // The backup of a split cluster is restored on fewer nodes than it had.
+    let running = if source == Source::Backup && shape == Shape::Split { 0..1 } else { 0..nodes.cluster.len() };
     match source {
         Source::Logs | Source::Stores => {}
         Source::Snapshots => remove_stores(&nodes),
-        Source::Backup => restore(&mut nodes).await,
+        Source::Backup => restore(&mut nodes, running.clone()).await,
     }
     if course == Course::Killed {
         kill_during_starts(&mut nodes.cluster, running.clone()).await;
@@ -65,7 +65,6 @@ pub async fn finish(release: &Release, source: Source, course: Course) {
     match course {
         Course::Plain | Course::Killed => {}
         Course::Finalized => finalize(&nodes).await,
-        Course::Replicated => replicate(&nodes.cluster).await,
     }
     for request in &script.requests {
         request.check(&nodes.cluster).await;
@@ -83,7 +82,7 @@ pub async fn finish(release: &Release, source: Source, course: Course) {
 }
 
 fn remove_stores(nodes: &Nodes) {
-    for node in 0..Nodes::RECORDED {
+    for node in 0..nodes.cluster.len() {
         fs::remove_dir_all(nodes.cluster.data(node).join("partitions")).expect("remove the partition stores");
     }
 }
@@ -105,15 +104,8 @@ async fn kill_during_starts(cluster: &mut Cluster, nodes: Range<usize>) {
     }
 }
 
-async fn replicate(cluster: &Cluster) {
-    observe::succeeds(cluster, 0, "partitions placement unfreeze 0 1 --yes").await;
-    observe::succeeds(cluster, 0, "config set --replication 2 --yes").await;
-    let is_active = |row: &Value| row["state"] == "active";
-    observe::rows(cluster, "partitions list --replicas", |rows| rows.len() == 6 && rows.iter().all(is_active)).await;
-}
-
-fn unpack(nodes: &Nodes, release: &Release, source: Source) -> Script {
-    let archive = release.file(match source {
+fn unpack(nodes: &Nodes, folder: &Path, source: Source) -> Script {
+    let archive = folder.join(match source {
         Source::Logs => KILLED,
         Source::Stores | Source::Snapshots => STOPPED,
         Source::Backup => BACKUP,
@@ -134,8 +126,8 @@ async fn finalize(nodes: &Nodes) {
     observe::rows(&nodes.cluster, "config get", |rows| rows[0]["state_machine"] == Feature::LATEST).await;
 }
 
-async fn restore(nodes: &mut Nodes) {
-    nodes.cluster.start_node(0);
+async fn restore(nodes: &mut Nodes, running: Range<usize>) {
+    running.for_each(|node| nodes.cluster.start_node(node));
     let address = nodes.cluster.node_address(0);
     observe::listening(&address).await;
     let restore = format!("backup restore --resume --from file://{}/backups", nodes.cluster.folder().display());

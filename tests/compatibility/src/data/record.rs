@@ -1,6 +1,7 @@
 //! Archives the data of a release. Start at [`record`].
 
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 
 use abide_test_cluster::observe::eventually;
@@ -10,31 +11,54 @@ use super::{BACKUP, KILLED, SCRIPT, STOPPED};
 use crate::nodes::Nodes;
 use crate::release::{NOWHERE, Release};
 use crate::script::{Request, Script};
+use crate::shape::Shape;
 use crate::work::Work;
 
-/// Writes the archives of a release. The clock must be in the past, so that the timers are due when a test opens them.
+/// Writes the archives that a release lacks. The clock must be in the past, so that the timers are due when a test opens
+/// them.
 pub async fn record(release: &Release) {
-    let mut nodes = Nodes::create(release.programs()).await;
-    let mut script = Work::start_for_archive(&nodes).await;
-    nodes.cluster.kill(1);
-    fill_outbox(&nodes, &mut script).await;
-    nodes.cluster.kill(0);
-    archive(&nodes, &script, release, KILLED, &["data"]);
+    for shape in Shape::ALL {
+        let folder = shape.folder(release);
+        if !folder.join(STOPPED).exists() {
+            fs::create_dir_all(&folder).expect("create a folder");
+            record_killed(release, shape).await;
+            record_stopped(release, shape).await;
+        }
+    }
+}
 
-    let mut nodes = Nodes::create(release.programs()).await;
+async fn record_killed(release: &Release, shape: Shape) {
+    let mut nodes = Nodes::create(shape, release.programs()).await;
+    let mut script = Work::start_for_archive(&nodes).await;
+    if shape == Shape::Split {
+        nodes.cluster.kill(1);
+        fill_outbox(&nodes, &mut script).await;
+    }
+    (0..nodes.cluster.len()).for_each(|node| nodes.cluster.kill(node));
+    archive(&nodes, &script, &shape.folder(release).join(KILLED), &["data"]);
+}
+
+async fn record_stopped(release: &Release, shape: Shape) {
+    let mut nodes = Nodes::create(shape, release.programs()).await;
     let mut script = Work::start_for_archive(&nodes).await;
     let backups = nodes.cluster.folder().join("backups");
     fs::create_dir(&backups).expect("create a folder");
     let backup = format!("backup create --to file://{}", backups.display());
     nodes.programs.operate(&nodes.cluster, &backup).await;
-    archive(&nodes, &script, release, BACKUP, &["backups"]);
+    archive(&nodes, &script, &shape.folder(release).join(BACKUP), &["backups"]);
 
     snapshot_and_trim(&nodes, 1).await;
-    nodes.cluster.terminate(1).await;
-    fill_outbox(&nodes, &mut script).await;
+    if shape == Shape::Split {
+        nodes.cluster.terminate(1).await;
+        fill_outbox(&nodes, &mut script).await;
+    }
     snapshot_and_trim(&nodes, 0).await;
-    nodes.cluster.terminate(0).await;
-    archive(&nodes, &script, release, STOPPED, &["data", "snapshots"]);
+    for node in (0..nodes.cluster.len()).rev() {
+        if nodes.cluster.is_running(node) {
+            nodes.cluster.terminate(node).await;
+        }
+    }
+    archive(&nodes, &script, &shape.folder(release).join(STOPPED), &["data", "snapshots"]);
 }
 
 /// Sends messages to the partition of the stopped second node.
@@ -74,7 +98,7 @@ async fn snapshot_and_trim(nodes: &Nodes, partition: u64) {
     .await;
 }
 
-fn archive(nodes: &Nodes, script: &Script, release: &Release, name: &str, folders: &[&str]) {
+fn archive(nodes: &Nodes, script: &Script, file: &Path, folders: &[&str]) {
     let root = nodes.cluster.folder();
     let text = serde_json::to_string_pretty(script).expect("a script is JSON");
     fs::write(root.join(SCRIPT), text).expect("write the script");
@@ -82,10 +106,10 @@ fn archive(nodes: &Nodes, script: &Script, release: &Release, name: &str, folder
         .args(["--create", "--gzip", "--sparse", "--sort=name", "--numeric-owner", "--owner=0", "--group=0"])
         // The text logs of RocksDB describe the machine.
         .args(["--exclude=LOG", "--exclude=LOG.old.*", "--exclude=*.sock", "--file"])
-        .arg(release.file(name))
+        .arg(file)
         .arg(SCRIPT)
         .args(folders)
         .current_dir(root)
         .status();
-    assert!(status.expect("run tar").success(), "cannot write {name}");
+    assert!(status.expect("run tar").success(), "cannot write {}", file.display());
 }

@@ -11,6 +11,7 @@ use crate::nodes::Nodes;
 use crate::release::{Programs, json_values, repository};
 use crate::script::Request;
 use crate::services::listen;
+use crate::shape::Shape;
 use crate::work::Work;
 
 /// How long all lines together wait for responses that settle. Only a failing test uses it up.
@@ -51,7 +52,7 @@ pub struct FailedCommand {
 
 /// Starts a cluster with work of every kind, and visits each line of the tour.
 pub(super) async fn run(programs: Programs, released: &List) -> Findings {
-    let nodes = Nodes::create(programs).await;
+    let nodes = Nodes::create(Shape::Split, programs).await;
     // A broker that never answers.
     let (_broker, broker) = listen().await;
     let mut variables = Work::start(&nodes).await.ids;
