@@ -118,6 +118,9 @@ async fn transfer(
     stages::advance(abide, group, |service| Stage::Closed { was_public: service.at_source["public"] == true }).await?;
     freeze::freeze(source, group).await?;
     let last_end = source.last_end().await?;
+    if group.iter().any(|service| service.stage == Stage::Committed) {
+        calls::remove_outdated_copies(abide, source).await?;
+    }
 
     // A run deletes the state and the promises of its key when it expires, so it is listed first and stored last.
     let rest = results::list_rest(source, group, early).await?;

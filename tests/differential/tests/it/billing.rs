@@ -58,6 +58,21 @@ impl Subscription {
         Ok(())
     }
 
+    /// Runs long enough for a test to pause its queue before it schedules the next call.
+    #[handler]
+    async fn meter(&self, ctx: ObjectContext<'_>, period: u64) -> HandlerResult<()> {
+        let name = format!("reading {} {period}", ctx.key());
+        ctx.run(|| async {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            self.0.add(name).await
+        })
+        .await?;
+        ctx.set("reading", period);
+        let next = RequestTarget::object("Subscription", ctx.key(), "meter");
+        ctx.request::<_, ()>(next, period + 1).send_after(Duration::from_secs(3)).await?;
+        Ok(())
+    }
+
     #[handler]
     async fn next(&self, ctx: SharedObjectContext<'_>) -> HandlerResult<String> {
         Ok(ctx.get::<String>("next").await?.unwrap_or_default())

@@ -11,7 +11,7 @@ use abide_test_deploy::{Command, Page, differs};
 use futures::future::join_all;
 use futures::{StreamExt as _, stream};
 use http::Method;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::billing::{Billing, SERVICES};
 
@@ -123,6 +123,7 @@ async fn a_move_can_be_killed_at_each_step_and_repeated() {
     let Billing { restate, abide, .. } = &billing;
     for customer in 0..CUSTOMERS {
         billing.subscribe(&format!("c{customer}"), Duration::from_secs(3)).await;
+        billing.pay(&restate.ingress(), &format!("order {customer}")).await.expect_success();
     }
     let steps = [
         (restate.admin(), "sys_service where not public"),
@@ -140,9 +141,71 @@ async fn a_move_can_be_killed_at_each_step_and_repeated() {
         assert_ne!(billing.count(&admin, sign).await, 0, "{sign}");
     }
     assert!(move_all(&billing).await.is_success());
+    for customer in 0..CUSTOMERS {
+        billing.pay(&abide.ingress(0), &format!("order {customer}")).await.expect_success();
+    }
     keep_renewing(&billing, CUSTOMERS).await;
     assert_eq!(billing.count(&restate.admin(), UNFINISHED).await, 0);
     assert_eq!(billing.count(&restate.admin(), "sys_vqueue_meta where queue_is_paused").await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_queue_that_was_paused_during_a_run_is_stopped_too() {
+    let billing = Billing::registered(Options::small()).await;
+    let Billing { restate, abide, api, effects, .. } = &billing;
+    record_stage(&billing, "moving from Restate, where it was public").await;
+    api.post(&format!("{}/Subscription/c0/meter/send", restate.ingress()), &json!(1)).await.expect_success();
+    let queue = eventually("a run", async || {
+        let query = "select vqueue_id as id from sys_invocation where status = 'running'";
+        let rows = api.query(&restate.admin(), query).await?;
+        require(rows.len() == 1, &rows).map(|()| rows[0]["id"].as_str().unwrap().to_owned())
+    })
+    .await;
+    api.post_empty(&format!("{}/vqueues/{queue}/pause", restate.admin())).await.expect_success();
+
+    let mut mover = billing.mover(&SERVICES).spawn().unwrap();
+    while billing.count(&abide.admin(0), "state").await == 0 && mover.try_wait().unwrap().is_none() {}
+    let _ = mover.kill().await;
+    assert_eq!(billing.count(&restate.admin(), "sys_scheduler").await, 0, "Restate would start the next call");
+
+    assert!(move_all(&billing).await.is_success());
+    let before = effects.starting_with("reading").len();
+    until("two more readings", async || effects.starting_with("reading").len() >= before + 2).await;
+    effects.assert_each_once();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_is_removed_if_its_original_has_run_during_an_interruption() {
+    let billing = Billing::registered(Options::small()).await;
+    let Billing { restate, abide, api, effects, .. } = &billing;
+    record_stage(&billing, "moving its delayed calls from Restate").await;
+    let send = format!("{}/Subscription/c0/renew/send?delay=1s", restate.ingress());
+    let input = json!([1, 1000]);
+    api.post(&send, &input).await.expect_success();
+    until("two renewals", async || effects.starting_with("renewal").len() >= 2).await;
+    let second = "select id from sys_invocation_status where idempotency_key is null order by created_at limit 1";
+    let id = api.query(&restate.admin(), second).await.unwrap()[0]["id"].clone();
+    // The input is `[2, 1000]`.
+    let copy = json!({
+        "invocation": { "id": id, "service": "Subscription", "key": "c0", "handler": "renew" },
+        "start_at": "2020-01-01T00:00:00Z", "headers": [], "input_base64": "WzIsIDEwMDBd",
+    });
+    api.post(&format!("{}/api/v1/imports", abide.admin(0)), &json!({ "calls": [copy] })).await.expect_success();
+
+    let moved = move_all(&billing).await;
+    assert!(moved.is_success(), "{moved:?}");
+    keep_renewing(&billing, 1).await;
+}
+
+/// Leaves the rules in Abide that a command leaves when it is killed at this stage.
+async fn record_stage(billing: &Billing, description: &str) {
+    let rules = SERVICES.iter().flat_map(|name| {
+        let pattern = format!("service:{name}/move-from-restate");
+        let record = json!({ "pattern": pattern, "concurrency": 1, "disabled": true, "description": description });
+        [record, json!({ "pattern": format!("service:{name}"), "paused": true })]
+    });
+    let url = format!("{}/limits/rules?force=true", billing.abide.admin(0));
+    billing.api.json(Method::PATCH, &url, &Value::from_iter(rules)).await.unwrap().expect_success();
 }
 
 #[tokio::test(flavor = "multi_thread")]

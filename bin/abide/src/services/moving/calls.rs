@@ -15,10 +15,10 @@ use serde::Deserialize;
 
 use super::batch::{Batch, Ids, Named, count_changed, pairs, size_of_names, size_of_pairs};
 use super::group::Summary;
-use super::source::{REQUESTS_MAX, Source, at_source};
+use super::source::{Id, REQUESTS_MAX, Source, at_source};
 use crate::failure::Failure;
 use crate::progress::Progress;
-use crate::server::{Server, hexadecimal, quote, retry, route};
+use crate::server::{Server, Spool, hexadecimal, quote, retry, route};
 
 pub(super) const CONDITION: &str = "status = 'scheduled'";
 /// The calls whose inputs one query reads.
@@ -74,6 +74,20 @@ pub(super) async fn hand_over(abide: &Server, source: &Source, summary: &mut Sum
     Ok(())
 }
 
+/// Removes the copies that an interrupted [`hand_over`] has stored, if their originals have run at the source since.
+pub(super) async fn remove_outdated_copies(abide: &Server, source: &Source) -> Result<(), Failure> {
+    let copies = format!("select id from {}", source.invocations("status <> 'completed'"));
+    let mut chunks = stream::iter(Spool::<Id>::of(abide, &copies).await?).chunks(INPUTS_MAX);
+    while let Some(chunk) = chunks.next().await {
+        let ids = chunk.into_iter().map(|row| row.map(|row| quote(&row.id))).collect::<Result<Vec<_>, _>>()?;
+        let have_run = source.invocations(&format!("id in ({}) and running_at is not null", ids.join(", ")));
+        for Id { id } in source.rows(&format!("select id from {have_run}")).await? {
+            remove_copy(abide, &id).await?;
+        }
+    }
+    Ok(())
+}
+
 fn call_of(row: Row, input: Input) -> Result<ImportedCall, Failure> {
     let entry = RawEntry { ty: MessageType::Input.code(), payload: input.raw };
     let Ok(Command::Input { headers, value }) = Command::decode(&entry) else {
@@ -111,17 +125,22 @@ async fn cancel(abide: &Server, source: &Source, ids: &Ids) -> Result<(), Failur
     if !has_begun {
         return Ok(());
     }
-    for operation in ["kill", "purge"] {
-        let path = route(&["invocations", &ids.in_abide, operation]);
-        match retry(|| abide.admin(Method::PATCH, &path, None)).await {
-            Err(failure) if !failure.has_status(404) => return Err(failure),
-            _ => {}
-        }
-    }
+    remove_copy(abide, &ids.in_abide).await?;
     Err(Failure::Negative {
         message: format!("the delayed call {id} has begun in Restate, so its copy was removed from Abide"),
         hint: Some(
             "check whether the cancellation has ended it there, resume no queue, and repeat the command".to_owned(),
         ),
     })
+}
+
+async fn remove_copy(abide: &Server, id: &str) -> Result<(), Failure> {
+    for operation in ["kill", "purge"] {
+        let path = route(&["invocations", id, operation]);
+        match retry(|| abide.admin(Method::PATCH, &path, None)).await {
+            Err(failure) if !failure.has_status(404) => return Err(failure),
+            _ => {}
+        }
+    }
+    Ok(())
 }

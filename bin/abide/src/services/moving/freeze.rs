@@ -1,6 +1,7 @@
 //! Brings the services at the source to a standstill, and lets them run again. Start at [`freeze`].
 //!
-//! Restate cannot pause a delayed call, but the queue in which it waits.
+//! Restate cannot pause a delayed call, but the queue in which it waits. That works only while the queue is idle: if a
+//! handler sends itself a call after the pause, its queue shows as paused, but Restate's scheduler keeps starting its calls.
 
 use std::time::{Duration, Instant};
 
@@ -8,11 +9,10 @@ use abide_terminal::note;
 use futures::{TryStreamExt as _, stream};
 use jiff::Timestamp;
 use reqwest::Method;
-use serde::Deserialize;
 use serde_json::json;
 
 use super::group::{Service, Stage};
-use super::source::{REQUESTS_MAX, Source};
+use super::source::{Id, REQUESTS_MAX, Source};
 use super::{calls, unfinished};
 use crate::failure::Failure;
 use crate::server::route;
@@ -22,11 +22,8 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const ROUND_INTERVAL: Duration = Duration::from_millis(250);
 /// A query reads one partition after the other, and does not see a call that is on its way between two.
 const QUIET_ROUNDS: u32 = 2;
-
-#[derive(Deserialize)]
-struct Queue {
-    id: String,
-}
+/// The queues that had begun a run when their pause arrived. Only a resume and another pause stop them.
+const STILL_SCHEDULED: &str = "queue_is_paused and id in (select id from sys_scheduler)";
 
 /// Returns when clients are refused, nothing runs, and no delayed call can start.
 pub(super) async fn freeze(source: &Source, group: &[Service]) -> Result<(), Failure> {
@@ -36,7 +33,8 @@ pub(super) async fn freeze(source: &Source, group: &[Service]) -> Result<(), Fai
     }
     let delayed = source.invocations(calls::CONDITION);
     let running = source.invocations(unfinished::CONDITION);
-    let to_pause = format!("not queue_is_paused and id in (select vqueue_id from {delayed})");
+    let is_idle = format!("id not in (select vqueue_id from {running} and vqueue_id is not null)");
+    let to_pause = format!("not queue_is_paused and {is_idle} and id in (select vqueue_id from {delayed})");
     // A handler that still runs can call an object whose queue is paused, or wake up in such a queue.
     let to_resume = format!(
         "queue_is_paused and id in (select id from sys_vqueues where stage = 'inbox' and entry_id in (select id from {running}))"
@@ -46,9 +44,10 @@ pub(super) async fn freeze(source: &Source, group: &[Service]) -> Result<(), Fai
     let mut quiet_rounds = 0;
     while quiet_rounds < QUIET_ROUNDS {
         tokio::time::sleep(ROUND_INTERVAL).await;
+        let has_missed = change_queues(source, STILL_SCHEDULED, "resume").await? > 0;
         let has_paused = change_queues(source, &to_pause, "pause").await? > 0;
         let is_busy = source.count(&running).await? > 0;
-        quiet_rounds = if has_paused || is_busy { 0 } else { quiet_rounds + 1 };
+        quiet_rounds = if has_missed || has_paused || is_busy { 0 } else { quiet_rounds + 1 };
         if quiet_rounds == 0 && Instant::now() >= deadline {
             return Err(unfinished::refusal(source, unfinished::CONDITION).await?);
         }
@@ -96,9 +95,9 @@ async fn set_public(source: &Source, service: &Service, is_public: bool) -> Resu
 /// Returns the number of queues. Restate applies the changes a moment later.
 async fn change_queues(source: &Source, condition: &str, verb: &str) -> Result<usize, Failure> {
     let query = format!("select id from sys_vqueue_meta where service_name in {} and {condition}", source.services);
-    let queues = source.spool::<Queue>(&query).await?;
+    let queues = source.spool::<Id>(&query).await?;
     let total = queues.total;
-    let change = |queue: Queue| async move {
+    let change = |queue: Id| async move {
         source.change(Method::POST, &route(&["vqueues", &queue.id, verb]), None).await.map(drop)
     };
     stream::iter(queues).try_for_each_concurrent(REQUESTS_MAX, change).await?;

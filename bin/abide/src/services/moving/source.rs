@@ -14,6 +14,12 @@ use crate::server::{Server, Spool, base, quote, retry};
 /// Requests that are sent to the source at the same time.
 pub(super) const REQUESTS_MAX: usize = 32;
 
+/// A row that has only the column `id`.
+#[derive(Deserialize)]
+pub(super) struct Id {
+    pub(super) id: String,
+}
+
 /// The server, and the services that its queries are about.
 #[derive(Clone)]
 pub(super) struct Source {

@@ -7,7 +7,7 @@ use abide_terminal::{count, inline, note};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::source::Source;
+use super::source::{Id, Source};
 use crate::failure::Failure;
 use crate::server::quote;
 
@@ -19,11 +19,6 @@ const WATCHED_MAX: usize = 500;
 const LISTED_MAX: usize = 20;
 /// Each handler awaits the signals below this index, such as its cancellation.
 const FIRST_AWAKEABLE: u64 = 17;
-
-#[derive(Deserialize)]
-struct Id {
-    id: String,
-}
 
 /// Waits until the oldest running invocations have ended, without changing the source. A busy source always runs some.
 pub(super) async fn wait_for_oldest(source: &Source) -> Result<(), Failure> {
