@@ -12,6 +12,7 @@ use restate_sdk::context::RequestTarget;
 use restate_sdk::prelude::*;
 use serde_json::{Value, json};
 use tokio::process::Command;
+use tokio::sync::watch;
 
 pub(crate) const SERVICES: [&str; 3] = ["Subscription", "Invoice", "Checkout"];
 
@@ -39,7 +40,8 @@ impl Effects {
     }
 }
 
-struct Subscription(Effects);
+/// The second field is [`Billing::meters_open`].
+struct Subscription(Effects, watch::Receiver<bool>);
 
 #[object]
 impl Subscription {
@@ -58,12 +60,12 @@ impl Subscription {
         Ok(())
     }
 
-    /// Runs long enough for a test to pause its queue before it schedules the next call.
+    /// Waits in its step until the test opens the meters, and only then schedules the next call.
     #[handler]
     async fn meter(&self, ctx: ObjectContext<'_>, period: u64) -> HandlerResult<()> {
         let name = format!("reading {} {period}", ctx.key());
         ctx.run(|| async {
-            tokio::time::sleep(Duration::from_secs(1)).await;
+            self.1.clone().wait_for(|is_open| *is_open).await.map(drop)?;
             self.0.add(name).await
         })
         .await?;
@@ -132,6 +134,8 @@ pub(crate) struct Billing {
     pub(crate) uri: String,
     pub(crate) effects: Effects,
     pub(crate) api: Api,
+    /// Lets `Subscription/meter` continue.
+    pub(crate) meters_open: watch::Sender<bool>,
 }
 
 impl Billing {
@@ -139,12 +143,14 @@ impl Billing {
         let restate = Peer::start(&installed_program("differential/peer", "restate-server")).await;
         let abide = Cluster::start(nodes, options).await;
         let effects = Effects::default();
-        let endpoint = Endpoint::builder().bind(Subscription(effects.clone())).bind(Invoice(effects.clone()));
+        let meters_open = watch::Sender::new(false);
+        let subscription = Subscription(effects.clone(), meters_open.subscribe());
+        let endpoint = Endpoint::builder().bind(subscription).bind(Invoice(effects.clone()));
         let uri = serve(endpoint.bind(Checkout(effects.clone())).build(), "127.0.0.1").await;
         let api = Api::default();
         api.post(&format!("{}/deployments", restate.admin()), &json!({ "uri": uri })).await.expect_success();
         eventually("all partitions", async || api.query(&restate.admin(), "select count(*) from state").await).await;
-        Self { restate, abide, uri, effects, api }
+        Self { restate, abide, uri, effects, api, meters_open }
     }
 
     /// With the application in both servers.

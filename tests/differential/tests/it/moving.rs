@@ -162,6 +162,11 @@ async fn a_queue_that_was_paused_during_a_run_is_stopped_too() {
     })
     .await;
     api.post_empty(&format!("{}/vqueues/{queue}/pause", restate.admin())).await.expect_success();
+    until("the pause", async || billing.count(&restate.admin(), "sys_vqueue_meta where queue_is_paused").await == 1)
+        .await;
+    billing.meters_open.send_replace(true);
+    let next_call = "sys_scheduler where status = 'scheduled'";
+    until("the next call despite the pause", async || billing.count(&restate.admin(), next_call).await == 1).await;
 
     let mut mover = billing.mover(&SERVICES).spawn().unwrap();
     while billing.count(&abide.admin(0), "state").await == 0 && mover.try_wait().unwrap().is_none() {}

@@ -21,8 +21,8 @@ use crate::progress::Progress;
 use crate::server::{Server, Spool, hexadecimal, quote, retry, route};
 
 pub(super) const CONDITION: &str = "status = 'scheduled'";
-/// The calls whose inputs one query reads.
-const INPUTS_MAX: usize = 500;
+/// The calls that one query names.
+const IDS_MAX: usize = 500;
 
 #[derive(Deserialize)]
 struct Row {
@@ -43,7 +43,7 @@ pub(super) async fn hand_over(abide: &Server, source: &Source, summary: &mut Sum
     // Restate leaves `scheduled_start_at` empty in a query that names few columns.
     let rows = source.spool::<Row>(&format!("select * from {}", source.invocations(CONDITION))).await?;
     let mut progress = Progress::counting(rows.total, "delayed calls");
-    let mut chunks = stream::iter(rows).chunks(INPUTS_MAX);
+    let mut chunks = stream::iter(rows).chunks(IDS_MAX);
     while let Some(chunk) = chunks.next().await {
         let waiting = chunk.into_iter().map(|row| row.map(|row| (row.named.id.clone(), row)));
         let mut waiting = waiting.collect::<Result<HashMap<_, _>, _>>()?;
@@ -76,8 +76,9 @@ pub(super) async fn hand_over(abide: &Server, source: &Source, summary: &mut Sum
 
 /// Removes the copies that an interrupted [`hand_over`] has stored, if their originals have run at the source since.
 pub(super) async fn remove_outdated_copies(abide: &Server, source: &Source) -> Result<(), Failure> {
+    // Both servers have the same table.
     let copies = format!("select id from {}", source.invocations("status <> 'completed'"));
-    let mut chunks = stream::iter(Spool::<Id>::of(abide, &copies).await?).chunks(INPUTS_MAX);
+    let mut chunks = stream::iter(Spool::<Id>::of(abide, &copies).await?).chunks(IDS_MAX);
     while let Some(chunk) = chunks.next().await {
         let ids = chunk.into_iter().map(|row| row.map(|row| quote(&row.id))).collect::<Result<Vec<_>, _>>()?;
         let have_run = source.invocations(&format!("id in ({}) and running_at is not null", ids.join(", ")));

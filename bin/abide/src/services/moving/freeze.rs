@@ -1,7 +1,7 @@
 //! Brings the services at the source to a standstill, and lets them run again. Start at [`freeze`].
 //!
-//! Restate cannot pause a delayed call, but the queue in which it waits. That works only while the queue is idle: if a
-//! handler sends itself a call after the pause, its queue shows as paused, but Restate's scheduler keeps starting its calls.
+//! Restate pauses queues instead of single delayed calls, and a pause is reliable only while its queue is idle. If a
+//! running handler sends itself a call after the pause, Restate keeps starting the calls of that queue.
 
 use std::time::{Duration, Instant};
 
@@ -22,8 +22,8 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const ROUND_INTERVAL: Duration = Duration::from_millis(250);
 /// A query reads one partition after the other, and does not see a call that is on its way between two.
 const QUIET_ROUNDS: u32 = 2;
-/// The queues that had begun a run when their pause arrived. Only a resume and another pause stop them.
-const STILL_SCHEDULED: &str = "queue_is_paused and id in (select id from sys_scheduler)";
+/// The queues that still start calls although they show as paused. Only a resume and another pause stop them.
+const PAUSED_IN_VAIN: &str = "queue_is_paused and id in (select id from sys_scheduler)";
 
 /// Returns when clients are refused, nothing runs, and no delayed call can start.
 pub(super) async fn freeze(source: &Source, group: &[Service]) -> Result<(), Failure> {
@@ -44,18 +44,25 @@ pub(super) async fn freeze(source: &Source, group: &[Service]) -> Result<(), Fai
     let mut quiet_rounds = 0;
     while quiet_rounds < QUIET_ROUNDS {
         tokio::time::sleep(ROUND_INTERVAL).await;
-        let has_missed = change_queues(source, STILL_SCHEDULED, "resume").await? > 0;
+        let has_resumed = change_queues(source, PAUSED_IN_VAIN, "resume").await? > 0;
         let has_paused = change_queues(source, &to_pause, "pause").await? > 0;
         let is_busy = source.count(&running).await? > 0;
-        quiet_rounds = if has_missed || has_paused || is_busy { 0 } else { quiet_rounds + 1 };
+        quiet_rounds = if has_resumed || has_paused || is_busy { 0 } else { quiet_rounds + 1 };
         if quiet_rounds == 0 && Instant::now() >= deadline {
-            return Err(unfinished::refusal(source, unfinished::CONDITION).await?);
+            return Err(if is_busy { unfinished::refusal(source, unfinished::CONDITION).await? } else { never_idle() });
         }
         if is_busy {
             change_queues(source, &to_resume, "resume").await?;
         }
     }
     Ok(())
+}
+
+fn never_idle() -> Failure {
+    Failure::Negative {
+        message: "cannot pause the queues in Restate: their delayed calls follow each other too quickly".to_owned(),
+        hint: Some("repeat the command; if it fails again, give those calls a longer delay".to_owned()),
+    }
 }
 
 /// Fails if a handler has run since [`freeze`]. It may have changed what was copied.
