@@ -136,6 +136,7 @@ impl<'a> Page<'a> {
         match select(self.request, key, value)? {
             Selected::No => {}
             Selected::AsStored => self.push(key, value, 0),
+            Selected::WithoutValue => self.push(key, &[], value.len() as u64),
             Selected::Shortened(value) => self.push(key, &value, 0),
             Selected::WithSharedValue => {
                 let shown = self.whole.of(key, Bytes::copy_from_slice(value)).map_err(|error| error_chain(&error))?;

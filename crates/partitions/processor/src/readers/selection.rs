@@ -16,6 +16,8 @@ const OF_OBJECTS: [Table; 4] = [Table::State, Table::Lock, Table::Inbox, Table::
 pub(super) enum Selected {
     No,
     AsStored,
+    /// The key, and the size of the value.
+    WithoutValue,
     /// This row, which lacks a large result.
     Shortened(Vec<u8>),
     /// The row may refer to a [shared value](super::whole).
@@ -36,6 +38,9 @@ pub(super) fn select(request: &ScanRequest, key: &[u8], value: &[u8]) -> Result<
         if !request.services.iter().any(|name| is_service(service, name)) {
             return Ok(Selected::No);
         }
+    }
+    if is_in(Table::State) && request.value_bytes_max.is_some_and(|bytes_max| value.len() as u64 > bytes_max) {
+        return Ok(Selected::WithoutValue);
     }
     // A damaged entry is passed on unchanged, and the client reports it.
     let may_share = is_in(Table::Journal) && BriefEntry::read(value).is_ok_and(|entry| entry.is_shared)

@@ -37,6 +37,28 @@ fn pages_of_any_size_show_each_packed_entry_as_a_row() {
     }
 }
 
+#[test]
+fn state_above_the_limit_of_a_request_shows_only_its_size() {
+    let dir = tempfile::tempdir().unwrap();
+    let stores = PartitionStores::open(dir.path(), StoreOptions::default()).unwrap();
+    let mut store = stores.partition(PartitionId(0)).unwrap();
+    for (name, value) in [("a", ""), ("b", "12"), ("c", "123")] {
+        store.put(keys::state("Cart", "ada", name.as_bytes()), Bytes::from(value));
+    }
+    store.set_applied(Lsn(1));
+    for (value_bytes_max, expected) in [
+        (None, [("", 0), ("12", 0), ("123", 0)]),
+        (Some(2), [("", 0), ("12", 0), ("", 3)]),
+        (Some(0), [("", 0), ("", 2), ("", 3)]),
+    ] {
+        let ranges = vec![keys::table_start(Table::State)..keys::table_end(Table::State)];
+        let request = ScanRequest { ranges, value_bytes_max, rows_max: 9, bytes_max: BYTES_MAX, ..Default::default() };
+        let rows = read_page(&store.reader(), &request).unwrap().rows;
+        let shown = Vec::from_iter(rows.iter().map(|row| (str::from_utf8(&row.value).unwrap(), row.omitted_bytes)));
+        assert_eq!(shown, expected);
+    }
+}
+
 /// A number that looks random, and is the same in each run.
 fn mixed(seed: u64, number: u64) -> u64 {
     let mixed = (seed << 32 | number).wrapping_add(1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
