@@ -45,10 +45,10 @@ pub(crate) async fn replace_scans<'a>(
     mut columns: impl Iterator<Item = &'a str>,
     partitions: &PartitionClient,
 ) -> Vec<Counted> {
-    let (Some(statuses_of), Some(service)) = (lookup.status, lookup.service) else {
+    let Some(statuses_of) = lookup.status else {
         return Vec::new();
     };
-    if plan.statuses != [Status::Invoked] && columns.any(|name| name != STATUS && name != service) {
+    if plan.statuses != [Status::Invoked] && columns.any(|name| name != STATUS && Some(name) != lookup.service) {
         return Vec::new();
     }
     let has_completed = plan.statuses.is_empty() || plan.statuses.contains(&Status::Completed);

@@ -3,6 +3,8 @@
 //! The result is a superset: the filters are also applied to the returned rows. Start at
 //! [`Lookup::plan`].
 
+mod statuses;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
@@ -41,8 +43,17 @@ pub(crate) struct Lookup {
     pub(crate) service: Option<&'static str>,
     /// Maps a value of the column `status` to stored states.
     pub(crate) status: Option<fn(&str) -> &'static [Status]>,
-    /// Whether the table contains only invocations with a scope.
-    pub(crate) scoped: bool,
+    pub(crate) subset: Subset,
+}
+
+/// The stored rows that a table can contain.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Subset {
+    All,
+    /// Invocations with a scope.
+    Scoped,
+    /// Invocations in the state `Invoked`.
+    Invoked,
 }
 
 /// A subset of the rows of one partition.
@@ -106,18 +117,19 @@ impl Lookup {
             KeyShape::Id { id, object_key, queue } => self.plan_by_id(&filters, id, object_key, queue)?,
             KeyShape::Object => self.plan_by_object(&filters),
         };
-        if self.scoped {
+        if self.subset == Subset::Scoped {
             let ranges = std::mem::take(&mut plan.ranges).into_iter();
             plan.ranges = ranges.map(|(rows, ranges)| (rows.scoped(), ranges)).collect();
         }
+        let possible: &[Status] = if self.subset == Subset::Invoked { &[Status::Invoked] } else { &STATUSES };
         if let Some(status_of) = self.status
-            && let Some(statuses) = statuses(filters.all, status_of)
+            && let Some(statuses) = statuses::matching(filters.all, possible, status_of)
         {
             if statuses.is_empty() {
                 plan.ranges.clear();
             }
             plan.statuses = statuses;
-            plan.only_failures = has_only_failures(filters.all);
+            plan.only_failures = statuses::has_only_failures(filters.all);
         }
         if let Some(services) = filters.services {
             if services.is_empty() {
@@ -333,47 +345,6 @@ impl KeyPrefixes {
 fn is_null(filters: &[Expr], name: &str) -> bool {
     let is_null = |filter: &Expr| matches!(filter, Expr::IsNull(of) if is_column(of, name));
     filters.iter().any(is_null)
-}
-
-/// Whether no row matches in which this column is null.
-fn has_value(filters: &[Expr], name: &str) -> bool {
-    let needs_value = |filter: &Expr| match filter {
-        Expr::IsNotNull(of) => is_column(of, name),
-        Expr::Like(like) => is_column(&like.expr, name),
-        Expr::BinaryExpr(BinaryExpr { left, op: Operator::NotEq, .. }) => is_column(left, name),
-        _ => values(filter, name).is_some(),
-    };
-    filters.iter().any(needs_value)
-}
-
-fn has_only_failures(filters: &[Expr]) -> bool {
-    has_value(filters, "completion_failure")
-        || texts_of(filters, "completion_result").is_some_and(|results| !results.contains("success"))
-}
-
-/// The stored states that match the filters on `status`; `None` if all do.
-fn statuses(filters: &[Expr], statuses_of: fn(&str) -> &'static [Status]) -> Option<Vec<Status>> {
-    let mut left: Vec<Status> = STATUSES.to_vec();
-    if let Some(values) = values_of(filters, "status") {
-        let plan: BTreeSet<i32> =
-            values.iter().filter_map(text).flat_map(|name| statuses_of(&name)).map(|status| *status as i32).collect();
-        left.retain(|status| plan.contains(&(*status as i32)));
-    }
-    if has_value(filters, "completion_result") || has_value(filters, "completion_failure") {
-        left.retain(|status| *status == Status::Completed);
-    }
-    for filter in filters {
-        // `Invoked` has several values of `status`, so excluding one of them does not exclude it.
-        if let Expr::BinaryExpr(BinaryExpr { left: column, op: Operator::NotEq, right }) = filter
-            && is_column(column, "status")
-            && let Expr::Literal(value, _) = &**right
-            && let Some(name) = text(value)
-        {
-            let excluded = statuses_of(&name);
-            left.retain(|one| *one == Status::Invoked || !excluded.contains(one));
-        }
-    }
-    (left.len() < STATUSES.len()).then_some(left)
 }
 
 /// The size of the largest value in rows that pass all `filters`, such as `raw_length <= 1000`; `None` if they do not

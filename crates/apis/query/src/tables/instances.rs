@@ -11,7 +11,7 @@ use prost::Message as _;
 
 use crate::column::{Column, Ty};
 use crate::guard::Guard;
-use crate::lookup::{KeyShape, Lookup};
+use crate::lookup::{KeyShape, Lookup, Subset};
 use crate::provider::{PartitionTable, Tables, malformed};
 use crate::reader::Definition;
 use crate::source::Sources;
@@ -24,7 +24,13 @@ struct Row {
 
 pub(super) fn add(tables: &mut Tables, sources: &Sources) {
     let definition = Definition {
-        lookup: Lookup { table: Table::Instance, shape: KeyShape::Object, service: None, status: None, scoped: false },
+        lookup: Lookup {
+            table: Table::Instance,
+            shape: KeyShape::Object,
+            service: None,
+            status: None,
+            subset: Subset::All,
+        },
         columns: columns(),
         read,
         guard: Guard::Row(|row, visible| visible.covers_service(&row.service)),

@@ -18,14 +18,14 @@ use self::row::{caller, invoked_by, subscription, waits};
 use crate::column::{Cell, Column, Ty, at};
 use crate::guard::Guard;
 use crate::json::command_type;
-use crate::lookup::{KeyShape, Lookup};
+use crate::lookup::{KeyShape, Lookup, Subset};
 use crate::provider::{PartitionTable, Tables};
 use crate::reader::Definition;
 use crate::source::Sources;
 
 pub(super) fn add(tables: &mut Tables, sources: &Sources) {
     let definition = Definition {
-        lookup: lookup(Some(stored_status)),
+        lookup: lookup(stored_status),
         columns: sys_invocation(),
         read,
         guard: Guard::Row(is_visible),
@@ -35,7 +35,7 @@ pub(super) fn add(tables: &mut Tables, sources: &Sources) {
     let table = PartitionTable::new(definition, sources.clone());
     tables.insert("sys_invocation", Arc::new(table));
     let definition = Definition {
-        lookup: lookup(Some(durable_status)),
+        lookup: lookup(durable_status),
         columns: sys_invocation_status(),
         read,
         guard: Guard::Row(is_visible),
@@ -45,7 +45,7 @@ pub(super) fn add(tables: &mut Tables, sources: &Sources) {
     let table = PartitionTable::new(definition, sources.clone());
     tables.insert("sys_invocation_status", Arc::new(table));
     let definition = Definition {
-        lookup: Lookup { service: None, ..lookup(None) },
+        lookup: Lookup { service: None, subset: Subset::Invoked, ..lookup(stored_status) },
         columns: sys_invocation_state(),
         read: read_attempted,
         guard: Guard::Row(is_visible),
@@ -56,13 +56,13 @@ pub(super) fn add(tables: &mut Tables, sources: &Sources) {
     tables.insert("sys_invocation_state", Arc::new(table));
 }
 
-fn lookup(status: Option<fn(&str) -> &'static [Status]>) -> Lookup {
+fn lookup(status: fn(&str) -> &'static [Status]) -> Lookup {
     Lookup {
         table: Table::Invocation,
         shape: KeyShape::Id { id: "id", object_key: Some("target_service_key"), queue: Some("vqueue_id") },
         service: Some("target_service_name"),
-        status,
-        scoped: false,
+        status: Some(status),
+        subset: Subset::All,
     }
 }
 

@@ -15,7 +15,7 @@ use prost::Message as _;
 use crate::column::{Cell, Column, Ty};
 use crate::guard::Guard;
 use crate::json::{self, Callee};
-use crate::lookup::{KeyShape, Lookup};
+use crate::lookup::{KeyShape, Lookup, Subset};
 use crate::provider::{PartitionTable, Tables, malformed};
 use crate::reader::Definition;
 use crate::source::Sources;
@@ -49,7 +49,7 @@ pub(super) fn add(tables: &mut Tables, sources: &Sources) {
         shape: KeyShape::Id { id: "id", object_key: None, queue: None },
         service: None,
         status: None,
-        scoped: false,
+        subset: Subset::All,
     };
     let definition = Definition {
         lookup: lookup(Table::Journal),

@@ -14,7 +14,7 @@ use prost::Message as _;
 
 use crate::column::{Cell, Column, Ty};
 use crate::guard::Guard;
-use crate::lookup::{KeyShape, Lookup};
+use crate::lookup::{KeyShape, Lookup, Subset};
 use crate::provider::{PartitionTable, Tables, malformed};
 use crate::reader::Definition;
 use crate::source::Sources;
@@ -88,8 +88,13 @@ fn is_visible<V>(row: &mut Row<V>, visible: &Visible) -> bool {
 }
 
 pub(super) fn add(tables: &mut Tables, sources: &Sources) {
-    let lookup =
-        |table| Lookup { table, shape: KeyShape::Object, service: Some("service_name"), status: None, scoped: false };
+    let lookup = |table| Lookup {
+        table,
+        shape: KeyShape::Object,
+        service: Some("service_name"),
+        status: None,
+        subset: Subset::All,
+    };
     let definition = Definition {
         lookup: lookup(Table::State),
         columns: state_columns(),

@@ -12,7 +12,7 @@ use prost::Message as _;
 
 use crate::column::{Column, Ty};
 use crate::guard::Guard;
-use crate::lookup::{KeyShape, Lookup};
+use crate::lookup::{KeyShape, Lookup, Subset};
 use crate::provider::{PartitionTable, Tables, malformed};
 use crate::reader::Definition;
 use crate::source::Sources;
@@ -32,7 +32,7 @@ pub(super) fn add(tables: &mut Tables, sources: &Sources) {
             shape: KeyShape::Id { id: "id", object_key: None, queue: None },
             service: None,
             status: None,
-            scoped: false,
+            subset: Subset::All,
         },
         columns: columns(),
         read,

@@ -17,7 +17,7 @@ use abide_types::{PartitionId, QueueId};
 use crate::column::{Cell, Column, Ty, at};
 use crate::guard::Guard;
 use crate::local::LocalTable;
-use crate::lookup::{KeyShape, Lookup};
+use crate::lookup::{KeyShape, Lookup, Subset};
 use crate::provider::{PartitionTable, Tables};
 use crate::reader::{Definition, PAGE_BYTES, PAGE_ROWS};
 use crate::source::Sources;
@@ -29,7 +29,7 @@ pub(super) fn add(tables: &mut Tables, sources: &Sources) {
         shape: KeyShape::Id { id, object_key: None, queue: Some(queue) },
         service: None,
         status: None,
-        scoped: true,
+        subset: Subset::Scoped,
     };
     let definition = Definition {
         lookup: lookup("entry_id", "id"),

@@ -3,10 +3,11 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use abide_access::Visible;
+use abide_partition_client::scan::AttemptInfo;
 use abide_query::QueryOptions;
 use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto::{self as state, Status};
-use abide_types::InvocationId;
+use abide_types::{InvocationId, Timestamp};
 use serde_json::Value;
 
 use crate::fixture::{CREATED, Rows, Sql, YEARS_MS, sql_with, target};
@@ -84,7 +85,14 @@ fn add_invocation(rows: &mut Rows, number: u128, random: &mut Random) -> Invocat
     let status =
         if random.one_in(10) { random.pick(&[Scheduled, Inboxed, Invoked, Suspended, Paused]) } else { Completed };
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as u64;
-    rows.invocation(number, &target, status, |row| {
+    let failure = number.is_multiple_of(2).then(|| state::AttemptFailure {
+        failure: Some(state::Failure { code: 500, message: number.to_string(), ..Default::default() }),
+        documented_code: "RT0007".to_owned(),
+        ..Default::default()
+    });
+    let id = rows.invocation(number, &target, status, |row| {
+        // A row keeps its last failure in later states.
+        row.last_failure = failure.clone().map(Box::new);
         row.created_at = CREATED + random.below(1000);
         row.modified_at = row.created_at + random.below(3000);
         row.journal_length = random.below(5) as u32;
@@ -102,7 +110,13 @@ fn add_invocation(rows: &mut Rows, number: u128, random: &mut Random) -> Invocat
             row.outcome =
                 Some(if random.one_in(6) { state::Outcome::failed(500, &number.to_string()) } else { success });
         }
-    })
+    });
+    if status == Invoked {
+        let next_retry_at = failure.is_some().then_some(Timestamp(CREATED));
+        let started = (number % 5) as u64;
+        rows.attempt(id, AttemptInfo { started, failure, next_retry_at, ..AttemptInfo::default() });
+    }
+    id
 }
 
 fn random_sql(random: &mut Random) -> Sql {
@@ -172,6 +186,49 @@ async fn random_queries_return_the_rows_of_a_plain_scan() {
         }
     }
     assert!(without_scan > QUERIES_A_SEED, "only {without_scan} queries have used an index");
+}
+
+#[tokio::test]
+async fn conditions_on_attempts_read_no_completed_invocation() {
+    let mut sql = random_sql(&mut Random(0));
+    for visible in [Visible::everything(), visible_to(GRANTS[0]).await] {
+        sql.visible = visible;
+        for condition in [
+            "retry_count > 1",
+            "2 >= retry_count",
+            "retry_count in (1, 4)",
+            "next_retry_at < now()",
+            "last_failure is not null",
+            "last_failure not like '%2'",
+            "last_failure_error_code = 'RT0007'",
+        ] {
+            let query = |from: &str| format!("select id, status from {from} i where {condition} order by id");
+            let (rows, is_tuned) = compare(&sql, "sys_invocation", query).await;
+            assert!(is_tuned && !rows.is_empty(), "{condition}");
+        }
+        sql.partitions.forget_scans();
+        let attempted = sql.rows("select id, retry_count from sys_invocation_state order by id").await;
+        assert!(!has_scanned(&sql));
+        let all = plain("sys_invocation");
+        let expected = format!("select id, retry_count from {all} i where retry_count > 0 order by id");
+        assert_eq!(attempted, sql.rows(&expected).await);
+    }
+}
+
+#[tokio::test]
+async fn conditions_that_accept_no_attempt_find_completed_invocations() {
+    let sql = random_sql(&mut Random(0));
+    for condition in [
+        "retry_count is null",
+        "retry_count is distinct from 2",
+        "coalesce(retry_count, 0) < 2",
+        "(retry_count > 1 or journal_size = 1)",
+        "(last_failure like '%2') is not true",
+    ] {
+        let query = |from: &str| format!("select id, status from {from} i where {condition} order by id");
+        let (rows, _) = compare(&sql, "sys_invocation", query).await;
+        assert!(rows.iter().any(|row| row["status"] == "completed"), "{condition}");
+    }
 }
 
 #[tokio::test]
