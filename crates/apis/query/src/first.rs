@@ -62,17 +62,22 @@ impl Threshold {
         }
         let keys = self.key.evaluate(&self.key.input(columns, rows)?)?;
         let keys = self.converter.convert_columns(&[keys])?;
-        let mut keys = keys.iter();
-        rows.retain(|_| {
-            let Some(key) = keys.next().filter(|key| self.admits(*key, best)) else {
-                return false;
-            };
+        let mut candidates = Vec::from_iter(keys.iter().zip(0_usize..).filter(|(key, _)| self.admits(*key, best)));
+        // Without this, each row of a table that is stored in the opposite order would displace another one.
+        candidates.sort_unstable();
+        let mut is_admitted = vec![false; rows.len()];
+        for (key, index) in candidates {
+            if !self.admits(key, best) {
+                break;
+            }
+            is_admitted[index] = true;
             best.0.push(key.owned());
             if best.0.len() > self.first.rows {
                 best.0.pop();
             }
-            true
-        });
+        }
+        let mut is_admitted = is_admitted.into_iter();
+        rows.retain(|_| is_admitted.next() == Some(true));
         Ok(())
     }
 
