@@ -157,8 +157,10 @@ impl Session {
         let dev =
             format!("PORT={services} exec abide dev --ingress-port {ingress} --admin-port {admin} --node-port {node}");
         // Keeps the variables and the folder for the next command, as in one shell.
+        // Other processes of the session can read the current folder meanwhile, so its file is replaced at once.
         let script = format!(
-            "set -aeuo pipefail\n[[ ! -f '{0}' ]] || source '{0}'\n{1}\ndeclare -px >'{0}'\nprintf %s \"$PWD\" >'{2}'\n",
+            "set -aeuo pipefail\n[[ ! -f '{0}' ]] || source '{0}'\n{1}\ndeclare -px >'{0}'\n\
+             printf %s \"$PWD\" >'{2}'.$$\nmv '{2}'.$$ '{2}'\n",
             self.variables().display(),
             self.with_ports(text, Way::Here).replace("abide dev", &dev),
             self.folder.join("current-folder").display(),
