@@ -26,6 +26,7 @@ use abide_terminal::{count, json_lines, note};
 use serde_json::json;
 
 use self::group::{Service, Stage, Summary};
+use self::results::Early;
 use self::source::Source;
 use crate::cli::{Cli, MoveServices, target_options};
 use crate::failure::{Failure, confirm};
@@ -113,12 +114,15 @@ async fn transfer(
 ) -> Result<Summary, Failure> {
     let mut summary = Summary::default();
     stages::advance(abide, group, |_| Stage::Begun).await?;
-    // A result never changes, so most can be copied while the source still serves.
-    let early = results::copy_early(abide, source, group, &mut summary).await?;
+    let may_have_copies = group.iter().any(|service| service.stage == Stage::Committed);
+    // A result never changes, so most can be copied while the source still serves. But the copy of a delayed call
+    // would keep out the result of its original.
+    let early =
+        if may_have_copies { Early::NONE } else { results::copy_early(abide, source, group, &mut summary).await? };
     stages::advance(abide, group, |service| Stage::Closed { was_public: service.at_source["public"] == true }).await?;
     freeze::freeze(source, group).await?;
     let last_end = source.last_end().await?;
-    if group.iter().any(|service| service.stage == Stage::Committed) {
+    if may_have_copies {
         calls::remove_outdated_copies(abide, source).await?;
     }
 

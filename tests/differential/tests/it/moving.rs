@@ -202,6 +202,27 @@ async fn a_copy_is_removed_if_its_original_has_run_during_an_interruption() {
     keep_renewing(&billing, 1).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_with_another_id_is_removed_if_its_original_has_run() {
+    let billing = Billing::registered(Options { partitions: Some(25), ..Options::small() }).await;
+    let Billing { restate, abide, api, effects, .. } = &billing;
+    record_stage(&billing, "moving its delayed calls from Restate").await;
+    billing.pay(&restate.ingress(), "order").await.expect_success();
+    let id = api.query(&restate.admin(), "select id from sys_invocation_status").await.unwrap()[0]["id"].clone();
+    // The input is `"order"`.
+    let copy = json!({
+        "invocation": { "id": id, "service": "Checkout", "handler": "pay", "idempotency_key": "order" },
+        "start_at": "2020-01-01T00:00:00Z", "headers": [], "input_base64": "Im9yZGVyIg==",
+    });
+    let imported = api.post(&format!("{}/api/v1/imports", abide.admin(0)), &json!({ "calls": [copy] })).await;
+    assert_ne!(imported.expect_success()["calls"][0], id);
+
+    let moved = move_all(&billing).await;
+    assert!(moved.is_success(), "{moved:?}");
+    assert_eq!(billing.pay(&abide.ingress(0), "order").await.expect_success(), "receipt of order");
+    effects.assert_each_once();
+}
+
 /// Leaves the rules in Abide that a command leaves when it is killed at this stage.
 async fn record_stage(billing: &Billing, description: &str) {
     let rules = SERVICES.iter().flat_map(|name| {

@@ -21,12 +21,22 @@ pub(super) struct Named {
     target_handler_name: String,
     scope: Option<String>,
     limit_key: Option<String>,
-    idempotency_key: Option<String>,
+    pub(super) idempotency_key: Option<String>,
 }
 
 impl Named {
     pub(super) const COLUMNS: &str =
         "id, target_service_name, target_service_key, target_handler_name, scope, limit_key, idempotency_key";
+
+    /// A call with an idempotency key can have another ID in Abide.
+    pub(super) fn is_copy_of(&self, original: &Self) -> bool {
+        let has_same_target = self.target_service_name == original.target_service_name
+            && self.target_service_key == original.target_service_key
+            && self.target_handler_name == original.target_handler_name
+            && self.scope == original.scope;
+        let has_same_key = self.idempotency_key.is_some() && self.idempotency_key == original.idempotency_key;
+        self.id == original.id || has_same_target && has_same_key
+    }
 }
 
 impl From<Named> for ImportedInvocation {

@@ -15,7 +15,7 @@ use serde::Deserialize;
 
 use super::batch::{Batch, Ids, Named, count_changed, pairs, size_of_names, size_of_pairs};
 use super::group::Summary;
-use super::source::{Id, REQUESTS_MAX, Source, at_source};
+use super::source::{REQUESTS_MAX, Source, at_source};
 use crate::failure::Failure;
 use crate::progress::Progress;
 use crate::server::{Server, Spool, hexadecimal, quote, retry, route};
@@ -77,16 +77,25 @@ pub(super) async fn hand_over(abide: &Server, source: &Source, summary: &mut Sum
 /// Removes the copies that an interrupted [`hand_over`] has stored, if their originals have run at the source since.
 pub(super) async fn remove_outdated_copies(abide: &Server, source: &Source) -> Result<(), Failure> {
     // Both servers have the same table.
-    let copies = format!("select id from {}", source.invocations("status <> 'completed'"));
-    let mut chunks = stream::iter(Spool::<Id>::of(abide, &copies).await?).chunks(IDS_MAX);
+    let select = |condition: &str| format!("select {} from {}", Named::COLUMNS, source.invocations(condition));
+    let copies = Spool::<Named>::of(abide, &select("status <> 'completed'")).await?;
+    let mut chunks = stream::iter(copies).chunks(IDS_MAX);
     while let Some(chunk) = chunks.next().await {
-        let ids = chunk.into_iter().map(|row| row.map(|row| quote(&row.id))).collect::<Result<Vec<_>, _>>()?;
-        let have_run = source.invocations(&format!("id in ({}) and running_at is not null", ids.join(", ")));
-        for Id { id } in source.rows(&format!("select id from {have_run}")).await? {
-            remove_copy(abide, &id).await?;
+        let copies = chunk.into_iter().collect::<Result<Vec<_>, _>>()?;
+        let have_run: Vec<Named> = source.rows(&select(&originals_that_have_run(&copies))).await?;
+        for copy in copies.iter().filter(|copy| have_run.iter().any(|original| copy.is_copy_of(original))) {
+            remove_copy(abide, &copy.id).await?;
         }
     }
     Ok(())
+}
+
+/// A condition that can also select other invocations.
+fn originals_that_have_run(copies: &[Named]) -> String {
+    let ids = Vec::from_iter(copies.iter().map(|copy| quote(&copy.id)));
+    let keys = Vec::from_iter(copies.iter().filter_map(|copy| copy.idempotency_key.as_deref().map(quote)));
+    let by_key = if keys.is_empty() { String::new() } else { format!(" or idempotency_key in ({})", keys.join(", ")) };
+    format!("(id in ({}){by_key}) and running_at is not null", ids.join(", "))
 }
 
 fn call_of(row: Row, input: Input) -> Result<ImportedCall, Failure> {

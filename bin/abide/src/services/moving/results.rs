@@ -59,6 +59,8 @@ async fn list(source: &Source, group: &[Service], part: &str) -> Result<Spool<Ro
 pub(super) struct Early(Timestamp);
 
 impl Early {
+    pub(super) const NONE: Self = Self(Timestamp::UNIX_EPOCH);
+
     fn condition(self) -> String {
         format!("(not ({OF_WORKFLOWS}) and completed_at < cast('{}' as timestamp))", self.0)
     }
@@ -71,7 +73,7 @@ pub(super) async fn copy_early(
     summary: &mut Summary,
 ) -> Result<Early, Failure> {
     let last_end = source.last_end().await?.and_then(|end| end.checked_sub(CLOCK_MARGIN).ok());
-    let early = Early(last_end.unwrap_or(Timestamp::UNIX_EPOCH));
+    let early = last_end.map_or(Early::NONE, Early);
     copy(abide, source, list(source, group, &early.condition()).await?, summary).await?;
     Ok(early)
 }
