@@ -93,6 +93,7 @@ const GO: Template = Template {
 const JAVA: Template = Template {
     files: &[
         source!("java", "pom.xml"),
+        source!("java", "src/main/java/greeter/GracefulStop.java"),
         source!("java", "src/main/java/greeter/Greeter.java"),
         source!("java", "src/main/java/greeter/Application.java"),
         source!("java", "src/main/java/greeter/HandlerServer.java"),

@@ -1,7 +1,7 @@
 //! Rolling updates at one URL with each SDK and web framework: handlers branch on their version, and no step repeats.
 //!
 //! The servers and the function `version` are those of the templates and the guide. `services/deploys` has the handlers.
-//! Java deploys as a runner, which the suite `languages` tests. Start at [`survives_rolling_updates`].
+//! Start at [`survives_rolling_updates`].
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -102,7 +102,7 @@ impl Site {
             backend: watch::Sender::new(0),
         };
         let template = match server {
-            "go" | "rust" => server,
+            "go" | "java" | "rust" => server,
             "python" | "fastapi" => "python",
             _ => "typescript",
         };
@@ -202,6 +202,11 @@ async fn in_rust() {
 #[tokio::test]
 async fn in_go() {
     survives_rolling_updates("go", Transport::Http2).await;
+}
+
+#[tokio::test]
+async fn in_java() {
+    survives_rolling_updates("java", Transport::Http2).await;
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! Three rolling deploys of two processes under load: Go behind nginx, and Spring Boot with PostgreSQL as runners.
+//! Three rolling deploys of two processes under load: Go, and Spring Boot with PostgreSQL, behind nginx or as runners.
 //!
 //! `Booking/book` takes the steps `reserve`, `flight` and `hotel`, and from version 2 `screen`. It returns its version.
 
@@ -42,7 +42,7 @@ const GO: Pipeline = Pipeline {
 const JAVA: Pipeline = Pipeline {
     build: "mvn --quiet package -DskipTests && cp target/app.jar $build",
     start: "java -jar",
-    wrapper: "abide run --connect shop --",
+    wrapper: "",
     edits: [
         &[[VERSION_JAVA, "Set.of(1)", "Set.of(1, 2)"], [BOOKING_JAVA, "// screen: ", ""]],
         &[[VERSION_JAVA, r#"CURRENT = "1""#, r#"CURRENT = "2""#]],
@@ -57,22 +57,35 @@ async fn go_behind_nginx_repeats_no_step() {
     let team = Team::start("go", 3).await;
     team.add("go/booking.go", ".");
     team.edit("main.go", ".Bind(greeter)", ".Bind(greeter).Bind(booking)");
-    let [front, first, second] = [free_port(), free_port(), free_port()];
-    let _nginx = start_nginx(&team, front, [first, second]).await;
 
-    let bookings =
-        deploy_under_load(&team, &GO, &format!("http://127.0.0.1:{front} --no-stream"), [first, second]).await;
+    let bookings = deploy_behind_nginx(&team, &GO).await;
     let log = team.log();
     assert_steps(log.lines().filter_map(|line| line.strip_prefix("effect ")), &bookings);
-    let statuses = fs::read_to_string(team.project.join("statuses")).unwrap();
-    assert_eq!(BTreeSet::from_iter(statuses.lines()), BTreeSet::from(["200"]));
 }
 
 #[tokio::test]
-async fn spring_boot_with_postgresql_repeats_no_step() {
+async fn spring_boot_behind_nginx_repeats_no_step() {
+    let team = Team::start("java", 3).await;
+    let (_postgres, list_effects) = add_java_with_postgresql(&team).await;
+
+    let bookings = deploy_behind_nginx(&team, &JAVA).await;
+    assert_steps(team.output_of(&list_effects).await.lines(), &bookings);
+}
+
+#[tokio::test]
+async fn spring_boot_as_runners_repeats_no_step() {
     let mut team = Team::start("java", 3).await;
     let key = team.output_of("abidectl access token create shop --grant 'runner on shop' --connect-key").await;
     team.session.environment.push(("RESTATE_CONNECT_KEY", key.trim().to_owned()));
+    let (_postgres, list_effects) = add_java_with_postgresql(&team).await;
+
+    let runners = Pipeline { wrapper: "abide run --connect shop --", ..JAVA };
+    let bookings = deploy_under_load(&team, &runners, "connect://shop", [free_port(), free_port()]).await;
+    assert_steps(team.output_of(&list_effects).await.lines(), &bookings);
+}
+
+/// Returns the database, and the command that lists the steps in it.
+async fn add_java_with_postgresql(team: &Team) -> (Postgres, String) {
     team.add("java/Booking.java", "src/main/java/greeter");
     let libraries = [("org.springframework.boot", "spring-boot-starter-jdbc"), ("org.postgresql", "postgresql")];
     for (group, name) in libraries {
@@ -80,14 +93,22 @@ async fn spring_boot_with_postgresql_repeats_no_step() {
         team.edit("pom.xml", "</dependencies>", &format!("{dependency}</dependencies>"));
     }
     let port = free_port();
-    let _postgres = Postgres::start_at(port).await.unwrap();
+    let postgres = Postgres::start_at(port).await.unwrap();
     let database = format!("postgresql://127.0.0.1:{port}/postgres?user=test");
     fs::write(team.project.join(".env"), format!("SPRING_DATASOURCE_URL=jdbc:{database}\n")).unwrap();
     team.run(&format!("psql '{database}' -c 'create table effects (effect text)'")).await;
+    (postgres, format!("psql '{database}' -At -c 'select effect from effects'"))
+}
 
-    let bookings = deploy_under_load(&team, &JAVA, "connect://shop", [free_port(), free_port()]).await;
-    let effects = team.output_of(&format!("psql '{database}' -At -c 'select effect from effects'")).await;
-    assert_steps(effects.lines(), &bookings);
+/// Like [`deploy_under_load`]. No request to nginx may fail.
+async fn deploy_behind_nginx(team: &Team, pipeline: &Pipeline) -> Vec<(String, u32)> {
+    let [front, first, second] = [free_port(), free_port(), free_port()];
+    let _nginx = start_nginx(team, front, [first, second]).await;
+    let uri = format!("http://127.0.0.1:{front} --no-stream");
+    let bookings = deploy_under_load(team, pipeline, &uri, [first, second]).await;
+    let statuses = fs::read_to_string(team.project.join("statuses")).unwrap();
+    assert_eq!(BTreeSet::from_iter(statuses.lines()), BTreeSet::from(["200"]));
+    bookings
 }
 
 /// Runs nginx with `services.conf`, and records the status of each response in the file `statuses`.

@@ -19,7 +19,8 @@ import org.springframework.stereotype.Component;
 
 /**
  * Serves the handlers of all services. It replaces {@code @EnableRestate}, whose server always
- * listens on all addresses, so that anyone in the network could run a handler.
+ * listens on all addresses, so that anyone in the network could run a handler. That server also
+ * cuts running steps when it stops.
  */
 @Component
 @EnableConfigurationProperties({RestateEndpointProperties.class, RestateHttpServerProperties.class})
@@ -30,6 +31,8 @@ class HandlerServer implements SmartLifecycle {
 
   /** Null while the server is stopped. */
   private volatile Vertx vertx;
+
+  private volatile GracefulStop gracefulStop;
 
   HandlerServer(
       ApplicationContext context, RestateEndpointProperties sdk, RestateHttpServerProperties http) {
@@ -43,8 +46,10 @@ class HandlerServer implements SmartLifecycle {
     var handler =
         HttpEndpointRequestHandler.fromEndpoint(endpoint(), http.isDisableBidirectionalStreaming());
     vertx = Vertx.vertx();
+    var server = RestateHttpServer.fromHandler(vertx, handler);
+    gracefulStop = new GracefulStop(server);
     try {
-      await(RestateHttpServer.fromHandler(vertx, handler).listen(http.getPort(), host()));
+      await(server.listen(http.getPort(), host()));
     } catch (CompletionException error) {
       // The threads of Vert.x would keep the process alive.
       stop();
@@ -54,6 +59,7 @@ class HandlerServer implements SmartLifecycle {
 
   @Override
   public void stop() {
+    await(gracefulStop.begin());
     await(vertx.close());
     vertx = null;
   }
