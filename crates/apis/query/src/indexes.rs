@@ -11,7 +11,8 @@ use bytes::Bytes;
 use datafusion::common::{DataFusionError, Result};
 use datafusion::logical_expr::{Expr, col, lit};
 
-use crate::lookup::{ScanPlan, texts_of};
+use crate::filters::texts_of;
+use crate::lookup::ScanPlan;
 
 /// Limits a scan of invocations to those that may have the idempotency keys or the keys of objects in `filters`.
 pub(crate) async fn narrow_to_keys(plan: &mut ScanPlan, filters: &[Expr], partitions: &PartitionClient) -> Result<()> {

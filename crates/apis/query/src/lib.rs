@@ -13,6 +13,7 @@ mod column;
 mod counts;
 mod engine;
 mod error;
+mod filters;
 mod first;
 mod functions;
 mod guard;

@@ -18,8 +18,9 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
 
 use crate::column::schema_of;
+use crate::filters::value_bytes_max;
 use crate::first::{First, Threshold};
-use crate::lookup::{ScanPlan, value_bytes_max};
+use crate::lookup::ScanPlan;
 use crate::ranked::RankedScan;
 use crate::reader::{Definition, PAGE_BYTES, PAGE_ROWS, PartitionScan, Selection, Work};
 use crate::requests::{Requests, requests_for};

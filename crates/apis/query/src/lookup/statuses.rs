@@ -4,7 +4,7 @@ use abide_state_machine::STATUSES;
 use abide_state_machine::proto::Status::{self, Completed, Invoked, Paused};
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 
-use super::{is_column, text, texts_of, values, values_of};
+use crate::filters::{is_column, text, texts_of, values, values_of};
 
 /// Columns that are null unless their invocation has one of these states.
 const COLUMNS_OF_STATUSES: [(&str, &[Status]); 11] = [
