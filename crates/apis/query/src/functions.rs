@@ -124,12 +124,11 @@ fn is_text(ty: &DataType) -> bool {
 
 impl JsonFunction {
     fn evaluate(&self, texts: &[&LargeStringArray], rows: usize) -> ArrayRef {
-        let mut arguments = Vec::with_capacity(texts.len());
         macro_rules! build {
             ($builder:expr, $of:expr) => {{
                 let mut builder = $builder;
                 for row in 0..rows {
-                    let found = find(texts, row, &mut arguments);
+                    let found = find(texts, row);
                     builder.append_option(found.as_ref().and_then($of));
                 }
                 Arc::new(builder.finish())
@@ -142,7 +141,7 @@ impl JsonFunction {
                 value => Some(value.to_string()),
             }),
             Kind::Json => build!(StringBuilder::new(), |value: &Value| Some(value.to_string())),
-            Kind::Str => build!(StringBuilder::new(), Value::as_str),
+            Kind::Str => build!(StringBuilder::new(), |value: &Value| value.as_str().map(str::to_owned)),
             Kind::Int => build!(Int64Builder::new(), Value::as_i64),
             Kind::Float => build!(Float64Builder::new(), Value::as_f64),
             Kind::Bool => build!(BooleanBuilder::new(), Value::as_bool),
@@ -154,7 +153,7 @@ impl JsonFunction {
             Kind::Contains => {
                 let mut builder = BooleanBuilder::new();
                 for row in 0..rows {
-                    builder.append_value(find(texts, row, &mut arguments).is_some());
+                    builder.append_value(find(texts, row).is_some());
                 }
                 Arc::new(builder.finish())
             }
@@ -162,14 +161,11 @@ impl JsonFunction {
     }
 }
 
-/// The value at the path in a row; `None` if the path does not exist or the text is not valid JSON. All rows share
-/// the buffer `arguments`.
-fn find<'a>(texts: &[&'a LargeStringArray], row: usize, arguments: &mut Vec<&'a str>) -> Option<Value> {
-    arguments.clear();
-    for column in texts {
-        arguments.push(column.is_valid(row).then(|| column.value(row))?);
-    }
-    let (json, path) = arguments.split_first()?;
+/// The value at the path in a row; `None` if the path does not exist or the text is not valid JSON.
+fn find(texts: &[&LargeStringArray], row: usize) -> Option<Value> {
+    let cells = texts.iter().map(|column| column.is_valid(row).then(|| column.value(row)));
+    let cells: Vec<_> = cells.collect::<Option<_>>()?;
+    let (json, path) = cells.split_first()?;
     serde_json::from_str(part_of(json, path)?).ok()
 }
 

@@ -22,7 +22,7 @@ use tokio::sync::mpsc;
 use self::encoders::Encoders;
 use crate::error::QueryError;
 
-/// The most memory that is reserved for a piece of the output.
+/// The most memory that is reserved for the next piece of the output.
 const PIECE_BYTES_USUAL: usize = 1 << 20;
 
 /// The output format.
@@ -98,8 +98,6 @@ impl Encoder {
     }
 
     pub(crate) fn write(&mut self, batch: &RecordBatch) -> Result<Bytes, ArrowError> {
-        // JSON has about twice the size of its arrays.
-        self.written().reserve((2 * batch.get_array_memory_size()).min(PIECE_BYTES_USUAL));
         match self {
             Self::Json(writer) => writer.write(batch)?,
             Self::Arrow(writer) => writer.write(batch)?,
@@ -116,14 +114,13 @@ impl Encoder {
     }
 
     fn take(&mut self) -> Bytes {
-        std::mem::take(self.written()).into()
-    }
-
-    fn written(&mut self) -> &mut Vec<u8> {
-        match self {
+        let written = match self {
             Self::Json(writer) => writer.get_mut(),
             Self::Arrow(writer) => writer.get_mut(),
-        }
+        };
+        // The next piece is probably as large.
+        let next = Vec::with_capacity(written.len().min(PIECE_BYTES_USUAL));
+        Bytes::from(std::mem::replace(written, next))
     }
 }
 

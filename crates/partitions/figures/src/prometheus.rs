@@ -3,7 +3,6 @@
 //! The recorder of the other metrics cannot hold them, because it never forgets a series.
 
 use std::collections::BTreeSet;
-use std::fmt::NumBuffer;
 
 use abide_schema::Schema;
 
@@ -54,35 +53,26 @@ pub(crate) fn write(totals: &[(Names, Period)], schema: &Schema, of_node: &str) 
             },
         );
     let mut durations = head(DURATION, "histogram", "Time from when an invocation was due until it completed.");
-    let limits = BUCKETS_MS.iter().map(|limit| (*limit as f64 / 1000.0).to_string()).chain(["+Inf".to_owned()]);
-    let limits = Vec::from_iter(limits);
     for (names, total) in totals {
         let labels = labels_of(names, of_node);
         for (outcome, count) in [("succeeded", total.succeeded), ("failed", total.failed)] {
-            add_sample(&mut completions, &[COMPLETIONS, "{", &labels, ",outcome=\"", outcome, "\"}"], count);
+            completions += &format!("{COMPLETIONS}{{{labels},outcome=\"{outcome}\"}} {count}\n");
         }
         for (text, (name, _, value)) in plain.iter_mut().zip(PLAIN) {
-            add_sample(text, &[name, "{", &labels, "}"], value(total));
+            *text += &format!("{name}{{{labels}}} {}\n", value(total));
         }
+        let limits = BUCKETS_MS.iter().map(|limit| (*limit as f64 / 1000.0).to_string());
         let mut count = 0;
-        for (bucket, limit) in limits.iter().enumerate() {
+        for (bucket, limit) in limits.chain(["+Inf".to_owned()]).enumerate() {
             count += total.durations.get(bucket).unwrap_or(&0);
-            add_sample(&mut durations, &[DURATION, "_bucket{", &labels, ",le=\"", limit, "\"}"], count);
+            durations += &format!("{DURATION}_bucket{{{labels},le=\"{limit}\"}} {count}\n");
         }
         durations += &format!("{DURATION}_sum{{{labels}}} {}\n", total.millis as f64 / 1000.0);
-        add_sample(&mut durations, &[DURATION, "_count{", &labels, "}"], count);
+        durations += &format!("{DURATION}_count{{{labels}}} {count}\n");
     }
     let [failures, ..] = &mut plain;
     *failures += &before_first_failures(totals, schema, of_node);
     [completions, plain.join("\n"), durations, String::new()].join("\n")
-}
-
-/// Adds a line with the parts of a series and its value. A node has thousands, for which `format!` is slow.
-fn add_sample(text: &mut String, series: &[&str], value: u64) {
-    text.extend(series.iter().copied());
-    text.push(' ');
-    text.push_str(value.format_into(&mut NumBuffer::new()));
-    text.push('\n');
 }
 
 /// A zero for each registered handler that has not run yet. A counter that begins at 1 has no increase.

@@ -89,11 +89,6 @@ impl<'a> Fields<'a> {
 
     #[inline(always)]
     fn number(&mut self) -> Result<u64, InvalidRow> {
-        // Most keys and lengths have one byte.
-        if let [byte @ ..0x80, rest @ ..] = self.rest {
-            self.rest = rest;
-            return Ok(u64::from(*byte));
-        }
         let mut number = 0;
         for (index, byte) in self.rest.iter().take(VARINT_BYTES_MAX).enumerate() {
             number |= u64::from(byte & 0x7f) << (7 * index);

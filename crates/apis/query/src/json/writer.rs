@@ -75,9 +75,7 @@ pub(crate) fn object(write: impl FnOnce(&mut Object<'_>)) -> String {
 
 pub(crate) fn put_text(out: &mut String, text: &str) {
     out.push('"');
-    // Unlike `any`, this tests many bytes at a time.
-    let has_escapes = text.bytes().fold(false, |found, byte| found | (byte < b' ') | (byte == b'"') | (byte == b'\\'));
-    if has_escapes {
+    if text.bytes().any(|byte| byte < b' ' || byte == b'"' || byte == b'\\') {
         text.chars().for_each(|c| put_char(out, c));
     } else {
         out.push_str(text);
@@ -105,19 +103,18 @@ fn put_number(out: &mut String, number: u64) {
 }
 
 pub(crate) fn put_bytes(out: &mut String, bytes: &[u8]) {
-    const WIDTH: usize = 4;
-    /// Each byte in decimal digits, followed by a comma and by spaces up to the width.
-    static NUMBERS: LazyLock<String> =
-        LazyLock::new(|| (0..=u8::MAX).map(|byte| format!("{:WIDTH$}", format!("{byte},"))).collect());
-    let numbers = NUMBERS.as_str();
-    out.reserve(WIDTH * bytes.len() + 2);
+    /// Each byte in decimal digits, followed by a comma.
+    static NUMBERS: LazyLock<Vec<String>> = LazyLock::new(|| (0..=u8::MAX).map(|byte| format!("{byte},")).collect());
+    let numbers = &*NUMBERS;
+    out.reserve(4 * bytes.len() + 2);
     out.push('[');
-    for &byte in bytes {
-        // A copy of a constant length needs neither a call nor a branch.
-        let start = WIDTH * usize::from(byte);
-        out.push_str(&numbers[start..start + WIDTH]);
-        let spaces = usize::from(byte < 10) + usize::from(byte < 100);
-        out.truncate(out.len() - spaces);
+    for number in bytes.iter().map(|byte| numbers[usize::from(*byte)].as_str()) {
+        // A copy of a constant length needs no call.
+        match number.len() {
+            4 => out.push_str(&number[..4]),
+            3 => out.push_str(&number[..3]),
+            _ => out.push_str(&number[..2]),
+        }
     }
     if !bytes.is_empty() {
         out.pop();

@@ -50,7 +50,7 @@ impl Encoder for Hexadecimal<'_> {
         out.push(b'"');
         let start = out.len();
         out.resize(start + 2 * bytes.len(), 0);
-        const_hex::encode_to_slice(bytes, &mut out[start..]).expect("each byte has two digits");
+        hex::encode_to_slice(bytes, &mut out[start..]).expect("each byte has two digits");
         out.push(b'"');
     }
 }

@@ -64,8 +64,6 @@ impl<Row: AsRef<[u8]> + Default> Brief<Row> {
         Ok(brief)
     }
 
-    // Inlined, the loop would move each field between a register and the stack in each round.
-    #[inline(never)]
     fn read_invocation(&mut self, row: &[u8]) -> Result<(), InvalidRow> {
         let mut fields = Fields::new(row, Span::all_of(row)?);
         while let Some(field) = fields.next()? {

@@ -79,9 +79,7 @@ pub type VisitState<'a> = dyn FnMut(&[u8], StateValue) -> Result<ControlFlow<()>
 pub fn visit_state(store: &dyn Store, prefix: &[u8], visit: &mut VisitState<'_>) -> Result<(), StoreError> {
     let mut result = Ok(ControlFlow::Continue(()));
     store.scan(prefix, &keys::prefix_end(prefix), &mut |key, row| {
-        // Rows are small, and the first clone of a buffer costs more than a copy.
-        let row = Bytes::copy_from_slice(row);
-        result = StateValue::of(store, key, row).and_then(|value| visit(&key[prefix.len()..], value));
+        result = StateValue::of(store, key, row.clone()).and_then(|value| visit(&key[prefix.len()..], value));
         *result.as_ref().unwrap_or(&ControlFlow::Break(()))
     })?;
     result.map(drop)
