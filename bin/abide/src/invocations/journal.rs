@@ -22,8 +22,6 @@ const END_BYTES_MAX: u64 = 1 << 20;
 /// Further entries are downloaded only if they are small.
 const ENTRIES_MAX: u32 = 1000;
 const SMALL_BYTES_MAX: u64 = 256;
-/// The fields of [`Entry`], without its content.
-const COLUMNS: &str = "index, entry_type, name, invoked_target, appended_at, entry_lite_json, raw_length";
 
 /// A row of `sys_journal`.
 #[derive(Debug, Deserialize)]
@@ -75,12 +73,6 @@ pub(super) enum Outcome {
     Failed(Option<Timestamp>),
 }
 
-/// The number of entries.
-#[derive(Deserialize)]
-struct Size {
-    journal_size: Option<u32>,
-}
-
 /// The content of an entry.
 #[derive(Deserialize)]
 struct Content {
@@ -90,46 +82,27 @@ struct Content {
 
 /// Reads the whole journal, and the contents of its small entries.
 pub(super) async fn load(server: &Server, id: &str) -> Result<Journal, Failure> {
-    let id = quote(id);
-    let sizes: Vec<Size> =
-        server.rows(&format!("select journal_size from sys_invocation_status where id = {id}")).await?;
-    let length = sizes.first().and_then(|size| size.journal_size).unwrap_or_default();
-    // The server reads no value above the limit of the last condition.
-    let query = format!(
-        "select {COLUMNS}, case when raw_length <= {SMALL_BYTES_MAX} or index < {ENTRIES_MAX} or {} then raw end as raw \
-         from sys_journal where id = {id} and raw_length <= {ENTRY_BYTES_MAX}",
-        is_end()
-    );
+    let rows = format!("sys_journal where id = {}", quote(id));
+    let query =
+        format!("select index, entry_type, name, invoked_target, appended_at, entry_lite_json, raw_length from {rows}");
     let mut entries: Vec<Entry> = server.rows(&query).await?;
-    // The journal can have grown meanwhile.
-    entries.retain(|entry| entry.index < length);
-    if entries.len() < length as usize {
-        entries.extend(large_entries(server, &id).await?.into_iter().filter(|entry| entry.index < length));
-    }
     // The server would need memory for all entries to sort them.
     entries.sort_by_key(|entry| entry.index);
-    Ok(combine(&entries))
-}
-
-/// The entries above [`ENTRY_BYTES_MAX`] of the invocation with this quoted id. Only the ends have their contents.
-async fn large_entries(server: &Server, id: &str) -> Result<Vec<Entry>, Failure> {
-    let rows = format!("sys_journal where id = {id} and raw_length > {ENTRY_BYTES_MAX}");
-    let mut entries: Vec<Entry> = server.rows(&format!("select {COLUMNS} from {rows}")).await?;
+    // The server reads no value above the limit of the first condition.
     let ends = entries.iter().filter(|entry| ENDS.contains(&entry.entry_type.as_str()));
-    let Some(bytes_max) = ends.map(|entry| entry.raw_length).filter(|length| *length <= END_BYTES_MAX).max() else {
-        return Ok(entries);
-    };
-    let query = format!("select index, raw from {rows} and raw_length <= {bytes_max} and {}", is_end());
+    let ends = ends.map(|entry| entry.raw_length).filter(|length| *length <= END_BYTES_MAX);
+    let bytes_max = ends.fold(ENTRY_BYTES_MAX, u64::max);
+    let query = format!(
+        "select index, raw from {rows} and raw_length <= {bytes_max} and (raw_length <= {SMALL_BYTES_MAX} \
+         or index < {ENTRIES_MAX} and raw_length <= {ENTRY_BYTES_MAX} or entry_type in ({}))",
+        ENDS.map(quote).join(", ")
+    );
     for content in server.rows::<Content>(&query).await? {
-        if let Some(entry) = entries.iter_mut().find(|entry| entry.index == content.index) {
-            entry.raw = Some(content.raw);
+        if let Ok(position) = entries.binary_search_by_key(&content.index, |entry| entry.index) {
+            entries[position].raw = Some(content.raw);
         }
     }
-    Ok(entries)
-}
-
-fn is_end() -> String {
-    format!("entry_type in ({})", ENDS.map(quote).join(", "))
+    Ok(combine(&entries))
 }
 
 /// Combines commands and their notifications.
