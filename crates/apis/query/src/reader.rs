@@ -33,8 +33,8 @@ pub(crate) const BATCH_ROWS: usize = 1024;
 pub(crate) const PAGE_ROWS: usize = 4096;
 /// Approximate maximum size of a page.
 pub(crate) const PAGE_BYTES: usize = 1 << 20;
-/// The number of small pages that a stream reads at a time. They then share their switches between threads.
-const SMALL_PAGES: usize = 4;
+/// The number of pages that a ranked scan reads at a time, because it is the only stream of its table.
+const RANKED_PAGES: usize = 4;
 
 /// Converts stored rows to rows of a table.
 pub(crate) type ReadRows<R> = fn(ScanPage, &Arc<Schema>) -> Result<Vec<R>, String>;
@@ -110,7 +110,6 @@ impl<R: Send + Sync + 'static> PartitionStream for PartitionScan<R> {
             gate: Gate::new(self.selection.visible.clone()),
             requests,
             pages: VecDeque::new(),
-            expects_small_pages: rounds.is_some(),
             rounds,
             returned: HashSet::new(),
             best: Best::default(),
@@ -134,8 +133,6 @@ struct Reader<R: 'static> {
     requests: Requests,
     /// The pages that were read, without the rows that have been selected from.
     pages: VecDeque<Unselected>,
-    /// Whether it is a ranked scan, or its last pages had few rows.
-    expects_small_pages: bool,
     /// For a ranked scan: the source of further requests.
     rounds: Option<Rounds>,
     /// For a ranked scan, which can read an invocation more than once: those that it has returned.
@@ -195,7 +192,7 @@ impl<R> Reader<R> {
     }
 
     async fn read_pages(&mut self) -> Result<()> {
-        let count = if self.expects_small_pages { SMALL_PAGES } else { 1 };
+        let count = if self.rounds.is_some() { RANKED_PAGES } else { 1 };
         let mut requests: Vec<_> = self.requests.drain(..count.min(self.requests.len())).collect();
         // Conditions can remove any number of rows.
         if self.selection.conditions.is_empty() {
@@ -204,8 +201,6 @@ impl<R> Reader<R> {
         let partitions = &self.sources.partitions;
         let pages = requests.iter().map(|(partition, request)| partitions.scan(*partition, request.clone()));
         let pages = try_join_all(pages).await.map_err(|error| DataFusionError::External(Box::new(error)))?;
-        let is_small = |page: &ScanPage| page.next.is_none() && page.rows.len() < BATCH_ROWS / SMALL_PAGES;
-        self.expects_small_pages = self.rounds.is_some() || pages.iter().all(is_small);
         for ((partition, mut request), page) in requests.into_iter().zip(pages) {
             if let Some(next) = &page.next {
                 request.continue_at(next);
