@@ -115,8 +115,8 @@ async fn transfer(
     let mut summary = Summary::default();
     stages::advance(abide, group, |_| Stage::Begun).await?;
     let may_have_copies = group.iter().any(|service| service.stage == Stage::Committed);
-    // A result never changes, so most can be copied while the source still serves. But the copy of a delayed call
-    // would keep out the result of its original.
+    // A result never changes, so most can be copied while the source still serves. But Abide ignores a result
+    // while it has a copy of that delayed call, so a repeated move removes those copies first.
     let early =
         if may_have_copies { Early::NONE } else { results::copy_early(abide, source, group, &mut summary).await? };
     stages::advance(abide, group, |service| Stage::Closed { was_public: service.at_source["public"] == true }).await?;

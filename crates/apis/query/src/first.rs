@@ -63,7 +63,7 @@ impl Threshold {
         let keys = self.key.evaluate(&self.key.input(columns, rows)?)?;
         let keys = self.converter.convert_columns(&[keys])?;
         let mut candidates = Vec::from_iter(keys.iter().zip(0_usize..).filter(|(key, _)| self.admits(*key, best)));
-        // Without this, each row of a table that is stored in the opposite order would displace another one.
+        // The best keys go first. Otherwise a batch in the opposite order would have all its rows admitted.
         candidates.sort_unstable();
         let mut is_admitted = vec![false; rows.len()];
         for (key, index) in candidates {

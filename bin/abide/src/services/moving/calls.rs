@@ -90,7 +90,7 @@ pub(super) async fn remove_outdated_copies(abide: &Server, source: &Source) -> R
     Ok(())
 }
 
-/// A condition that can also select other invocations.
+/// Selects the originals by ID or by idempotency key. Another handler can have the same key, so compare each result.
 fn originals_that_have_run(copies: &[Named]) -> String {
     let ids = Vec::from_iter(copies.iter().map(|copy| quote(&copy.id)));
     let keys = Vec::from_iter(copies.iter().filter_map(|copy| copy.idempotency_key.as_deref().map(quote)));

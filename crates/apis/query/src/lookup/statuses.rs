@@ -21,8 +21,8 @@ const COLUMNS_OF_STATUSES: [(&str, &[Status]); 11] = [
     ("last_failure_error_code", &[Invoked, Paused]),
 ];
 
-/// Those of the `possible` stored states that match the filters; `None` if all states do. `statuses_of` maps a value of
-/// the column `status`.
+/// The `possible` stored states that match the filters, or `None` if every state matches. `statuses_of` returns the
+/// stored states for a value of the column `status`.
 pub(super) fn matching(
     filters: &[Expr],
     possible: &[Status],
