@@ -14,6 +14,7 @@ from harness.usage import exact_processor_seconds
 
 from cases.interfaces.client import Client
 from cases.interfaces.meter import Cost, Row
+from cases.interfaces.queries import QUERIES
 from cases.interfaces.trial import Group, Trial
 
 # This many keys reach nearly all partitions.
@@ -21,6 +22,7 @@ KEYS = 100
 KEYS_IN_FLIGHT = 16
 # A node does part of the work of its start after its first calls.
 AFTER_START_SECONDS = 2
+SCANS_AFTER_RESTART = {f"restarted-{name}": QUERIES[name] for name in ("sql-group-by-handler", "sql-journal-scan", "sql-state-like")}
 
 
 def measure_restarts(trial: Trial) -> None:
@@ -30,6 +32,15 @@ def measure_restarts(trial: Trial) -> None:
     time.sleep(AFTER_START_SECONDS)
     trial.meter.note_cost(Row("stop"), stop(trial.client))
     trial.meter.note_cost(Row("restart"), start(trial.client))
+
+
+def measure_scans_after_restart(trial: Trial) -> None:
+    """All rows are then in files, like most rows of an older store. The peer reads those faster than rows in memory."""
+    stop(trial.client)
+    start(trial.client)
+    trial.meter.settle()
+    for name, query in SCANS_AFTER_RESTART.items():
+        trial.measure_query(Row(name), query)
 
 
 def measure_backup(trial: Trial) -> None:
@@ -91,6 +102,8 @@ def start(client: Client, command: str | None = None) -> Cost:
 def stop(client: Client) -> Cost:
     """Stops the node gracefully. Its CPU cannot be read after its exit, so the last sample counts."""
     pids = client.cluster.running
+    if not pids:
+        raise Failure("the node has not started again")
     client.close()
     before = exact_processor_seconds(pids)
     cost = Cost(cpu=0, time=0)
@@ -113,6 +126,7 @@ def has_exited(pid: int) -> bool:
 
 GROUPS = [
     Group(["restart-after-kill", "stop", "restart"], measure_restarts),
+    Group(list(SCANS_AFTER_RESTART), measure_scans_after_restart),
     Group(["backup", "restore"], measure_backup),
     Group(["snapshot"], measure_snapshot),
 ]
