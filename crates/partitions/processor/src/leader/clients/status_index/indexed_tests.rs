@@ -309,6 +309,22 @@ fn a_new_leader_ranks_a_long_history_after_the_first_request() {
 }
 
 #[test]
+fn one_partition_has_the_oldest_candidates_for_a_list_of_the_web_ui() {
+    const LIST_OF_UI: usize = 501;
+    let mut world = World::new();
+    for number in 0..4000 {
+        world.time += 1;
+        world.call(number, false);
+    }
+    while step(&mut world.new, &world.rows).is_some() {}
+    for candidates in world.candidates(Ranking::Oldest, LIST_OF_UI) {
+        let Candidates { listed, bound, .. } = candidates.unwrap();
+        let above_bound = listed.iter().filter(|candidate| candidate.rank > bound.unwrap());
+        assert_eq!(above_bound.count(), LIST_OF_UI);
+    }
+}
+
+#[test]
 fn candidates_continue_below_a_rank() {
     let mut world = World::new();
     for number in 0..100 {

@@ -1,7 +1,7 @@
 //! The number of invocations of each service and status, with lists of the latest and the oldest ones.
 //!
 //! Memory cannot hold all invocations, so those between the two lists are only counted. For example, of 5,000 suspended
-//! invocations, the latest 1,000 and the oldest 200 are listed. Start at [`Services`].
+//! invocations, the latest 1,000 and the oldest 512 are listed. Start at [`Services`].
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,7 +20,8 @@ use crate::leader::attempts::invoked::Attempts;
 /// How many of the latest invocations are remembered for each service and status.
 pub(super) const LATEST_MAX: usize = 1000;
 /// How many of the oldest invocations are remembered in addition. Those between the two lists are only counted.
-pub(super) const OLDEST_MAX: usize = 200;
+/// A list of the web UI has 500, and calls without a key can all be in one partition.
+pub(super) const OLDEST_MAX: usize = 512;
 /// The most invocations in memory that a summary counts as backing off. Any further ones are counted as running.
 const FAILING_MAX: usize = 5000;
 /// The most invoked invocations that a summary lists.

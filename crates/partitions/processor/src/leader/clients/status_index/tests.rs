@@ -176,9 +176,10 @@ fn invoked_invocations_are_listed_all_or_not_at_all() {
     assert_eq!(listed(&mut world), Some(INVOKED_MAX));
     (1..=2000).for_each(|number| world.set(INVOKED_MAX + number, Status::Invoked));
     assert_eq!(listed(&mut world), None);
-    (501..=INVOKED_MAX + 2000).for_each(|number| world.set(number, Status::Completed));
+    let left = OLDEST_MAX as u64 + 300;
+    (left + 1..=INVOKED_MAX + 2000).for_each(|number| world.set(number, Status::Completed));
     assert_eq!(listed(&mut world), None, "some are only counted");
-    (101..=500).for_each(|number| world.set(number, Status::Completed));
+    (101..=left).for_each(|number| world.set(number, Status::Completed));
     assert_eq!(listed(&mut world), Some(100));
 }
 
