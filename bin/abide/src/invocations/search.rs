@@ -11,6 +11,8 @@ use crate::failure::Failure;
 use crate::server::{Server, parameters};
 
 /// The most invocations in one response.
+const RESPONSE_MAX: usize = 10_000;
+/// The number of invocations in each page of all matches.
 const PAGE: usize = 1000;
 
 /// The query of a request for the matches of a filter.
@@ -42,19 +44,15 @@ pub(super) async fn newest(
     filter: &Filter,
     limit: usize,
 ) -> Result<(Vec<SummarizedInvocation>, Option<u64>), Failure> {
-    let size = limit.min(PAGE).to_string();
-    let counts = (limit > PAGE).to_string();
-    let mut found = get(server, filter, &[("limit", Some(&size)), ("count", Some(&counts))]).await?;
-    if limit > PAGE && found.count > Some(PAGE as u64) {
+    if limit > RESPONSE_MAX {
         // Only the order of the ids has pages.
-        found.invocations.clear();
-        let mut pages = Pages::all(filter.clone());
-        while let Some(page) = pages.next(server).await? {
-            found.invocations.extend(page);
-            found.invocations.sort_by_key(|item| Reverse(item.invocation.created_at));
-            found.invocations.truncate(limit);
-        }
+        let mut found = all(server, filter).await?;
+        let count = found.len() as u64;
+        found.truncate(limit);
+        return Ok((found, Some(count)));
     }
+    let limit = limit.to_string();
+    let found = get(server, filter, &[("limit", Some(&limit)), ("count", Some("false"))]).await?;
     let newest = found.invocations.into_iter().map(|item| item.invocation);
     Ok((newest.collect(), found.count))
 }

@@ -21,6 +21,7 @@ use abide_types::{Blocked, DeploymentId, InvocationId, PartitionId, PartitionKey
 use bytes::Bytes;
 use futures::future::try_join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use parking_lot::Mutex;
 
 use crate::incidents::incident_of;
 
@@ -86,26 +87,20 @@ pub async fn search_newest(
     may_read: MayRead<'_>,
     limit: usize,
 ) -> Result<Newest, ScanError> {
-    let of_partition = |partition| async move {
-        let mut newest = Newest::default();
-        let visit = |stored: Stored| {
-            if may_read(&stored.info) {
-                newest.count += 1;
-                newest.add(stored, limit);
-            }
-            ControlFlow::Continue(())
-        };
-        visit_matches(client, search, PartitionId(partition), None, visit).await?;
-        Ok::<_, ScanError>(newest)
+    // All partitions share one list, so that no more than `limit` rows are in memory.
+    let newest = Mutex::new(Newest::default());
+    let visit = |stored: Stored| {
+        if may_read(&stored.info) {
+            let mut newest = newest.lock();
+            newest.count += 1;
+            newest.add(stored, limit);
+        }
+        ControlFlow::Continue(())
     };
+    let of_partition = |partition| visit_matches(client, search, PartitionId(partition), None, visit);
     let parts = stream::iter(0..client.partition_count()).map(of_partition);
-    let mut parts = parts.buffer_unordered(PARTITIONS_MAX);
-    let mut all = Newest::default();
-    while let Some(part) = parts.try_next().await? {
-        all.count += part.count;
-        part.found.into_values().for_each(|stored| all.add(stored, limit));
-    }
-    Ok(all)
+    parts.buffer_unordered(PARTITIONS_MAX).try_collect::<()>().await?;
+    Ok(newest.into_inner())
 }
 
 /// The newest `limit` matches that `may_read` allows, from the [rankings](abide_partition_client::ranking) of the
@@ -368,7 +363,12 @@ impl StatusFilter {
 
 impl Newest {
     fn add(&mut self, stored: Stored, limit: usize) {
-        self.found.insert(Listed::from(&stored.info), stored);
+        let listed = Listed::from(&stored.info);
+        let is_full = self.found.len() == limit;
+        if is_full && self.found.keys().next().is_some_and(|oldest| listed < *oldest) {
+            return;
+        }
+        self.found.insert(listed, stored);
         if limit < self.found.len() {
             self.found.pop_first();
         }

@@ -31,7 +31,7 @@ use crate::permission::{Policy, Subject};
 use crate::request::Query;
 
 const LIMIT_DEFAULT: usize = 50;
-const LIMIT_MAX: usize = 1000;
+const LIMIT_MAX: usize = 10_000;
 
 #[derive(OpenApi)]
 #[openapi(paths(search))]
@@ -79,7 +79,7 @@ pub(super) struct SearchQuery {
     #[serde(default, rename = "exact")]
     _exact: bool,
     /// Maximum number of listed invocations.
-    #[param(maximum = 1000, default = 50)]
+    #[param(maximum = 10000, default = 50)]
     pub(super) limit: Option<usize>,
 }
 

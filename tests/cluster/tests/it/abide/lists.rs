@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::{Abide, SLOW};
 
-/// More than a leader remembers, and than one response contains.
+/// More than a leader remembers, and than one page contains.
 const MANY: usize = 1_250;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -60,8 +60,17 @@ async fn lists(cluster: &Cluster, abide: &Abide) {
     assert_eq!(count(&["acme", "--status", "failed"]), 5);
     assert_eq!(count(&["acme", "--limit", "2000"]), MANY + 5);
     assert_eq!(count(&["--status", "scheduled", "--limit", "2000"]), MANY);
+    let all = abide.json("invocations list acme");
+    assert_eq!(all.len(), MANY + 5);
+    // The second limit is more than one response contains.
+    for limit in [1_100, 20_000] {
+        let newest = abide.json(&["invocations", "list", "acme", "--limit", &limit.to_string()]);
+        assert!(newest.iter().eq(all.iter().take(limit)), "the newest {limit} differ");
+    }
     let get = async |path| cluster.ask(0, Method::GET, path, &json!(null)).await.json();
     assert_eq!(get("/invocations?key=9&limit=4").await["complete"], false);
     assert_eq!(get("/invocations?key=9&limit=5").await["complete"], true);
     assert_eq!(get("/api/v1/invocations?q=acme&key=9").await["count"], 5);
+    let page = get("/api/v1/invocations?q=acme&limit=1100").await;
+    assert_eq!(page["invocations"].as_array().unwrap().len(), 1_100);
 }
