@@ -33,6 +33,7 @@ use crate::error::QueryError;
 use crate::functions;
 use crate::guard::VISIBLE;
 use crate::joins;
+use crate::journals;
 use crate::output::{Answer, Encoder, Format, with_distinct_names};
 use crate::reader::BATCH_ROWS;
 use crate::size;
@@ -204,6 +205,7 @@ impl QueryTask {
         }
         let plan = state.optimize(&plan)?;
         size::check_constants(&plan)?;
+        let plan = journals::narrow(plan, &state, &self.context).await?;
         let plan = sorts::tell_tables(plan)?;
         let plan = state.query_planner().create_physical_plan(&plan, &state).await?;
         let plan = joins::stoppable(plan, &ENDED.get())?;

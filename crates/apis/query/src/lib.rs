@@ -19,6 +19,7 @@ mod functions;
 mod guard;
 mod indexes;
 mod joins;
+mod journals;
 mod json;
 mod local;
 mod lookup;

@@ -20,7 +20,7 @@ use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
 use crate::column::schema_of;
 use crate::filters::value_bytes_max;
 use crate::first::{First, Threshold};
-use crate::lookup::ScanPlan;
+use crate::lookup::{KeyShape, Lookup, ScanPlan};
 use crate::ranked::RankedScan;
 use crate::reader::{Definition, PAGE_BYTES, PAGE_ROWS, PartitionScan, Selection, Work};
 use crate::requests::{Requests, requests_for};
@@ -40,7 +40,7 @@ pub(crate) fn malformed(what: &str) -> String {
 #[derive(Clone)]
 pub(crate) struct PartitionTable {
     schema: SchemaRef,
-    table: Table,
+    lookup: Lookup,
     table_type: TableType,
     rows: Arc<dyn PlanScan>,
     /// Set if the query needs only the first rows of an order.
@@ -51,7 +51,7 @@ impl PartitionTable {
     pub(crate) fn new<R: Send + Sync + 'static>(definition: Definition<R>, sources: Sources) -> Self {
         Self {
             schema: schema_of(&definition.columns),
-            table: definition.lookup.table,
+            lookup: definition.lookup,
             table_type: if definition.is_view { TableType::View } else { TableType::Base },
             rows: Arc::new(Rows { definition: Arc::new(definition), sources }),
             first: None,
@@ -62,11 +62,16 @@ impl PartitionTable {
     pub(crate) fn limited_to(&self, first: First) -> Self {
         Self { first: Some(first), ..self.clone() }
     }
+
+    /// The stored table, if its keys begin with the invocation whose ID is in this `column`.
+    pub(crate) fn stored_by_id(&self, column: &str) -> Option<Table> {
+        matches!(self.lookup.shape, KeyShape::Id { id, .. } if id == column).then_some(self.lookup.table)
+    }
 }
 
 impl fmt::Debug for PartitionTable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "PartitionTable({:?})", self.table)
+        write!(f, "PartitionTable({:?})", self.lookup.table)
     }
 }
 

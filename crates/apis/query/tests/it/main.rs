@@ -10,6 +10,7 @@ mod fixture;
 mod grants;
 mod indexes;
 mod instances;
+mod journals;
 mod schedules;
 mod scoped;
 mod sizes;
