@@ -68,6 +68,17 @@ async fn journals_follow_the_grants_for_their_invocations() {
     }
 }
 
+#[tokio::test]
+async fn joins_with_journals_and_events_follow_the_grants() {
+    for (table, rows) in [("sys_journal", 2), ("sys_journal_events", 1)] {
+        let count = format!("select count(*) from sys_invocation join {table} using (id) where status = 'completed'");
+        for (grant, expected) in [("viewer on Greeter", rows), ("viewer on Counter", 0), ("operator", rows)] {
+            assert_eq!(sql_for(grant).await.count(&count).await, expected, "{grant}: {table}");
+        }
+        assert_ne!(sql().rows(&format!("explain {count}")).await.len(), 0);
+    }
+}
+
 /// A new table without a check fails here, because the fixture has rows for most tables.
 #[tokio::test]
 async fn no_table_shows_anything_to_a_client_without_a_suitable_grant() {
