@@ -10,9 +10,7 @@ use crate::cli::Filter;
 use crate::failure::Failure;
 use crate::server::{Server, parameters};
 
-/// The most invocations in one response.
-const RESPONSE_MAX: usize = 10_000;
-/// The number of invocations in each page of all matches.
+/// The number of invocations in a page. Every server returns this many in one response.
 const PAGE: usize = 1000;
 
 /// The query of a request for the matches of a filter.
@@ -44,15 +42,23 @@ pub(super) async fn newest(
     filter: &Filter,
     limit: usize,
 ) -> Result<(Vec<SummarizedInvocation>, Option<u64>), Failure> {
-    if limit > RESPONSE_MAX {
+    let size = limit.to_string();
+    // The count shows whether the server has applied a lower limit of its own.
+    let counts = (limit > PAGE).to_string();
+    let mut found = get(server, filter, &[("limit", Some(&size)), ("count", Some(&counts))]).await?;
+    let received = found.invocations.len();
+    if received < limit && found.count > Some(received as u64) {
         // Only the order of the ids has pages.
-        let mut found = all(server, filter).await?;
-        let count = found.len() as u64;
-        found.truncate(limit);
-        return Ok((found, Some(count)));
+        found.invocations.clear();
+        let mut pages = Pages::all(filter.clone());
+        while let Some(page) = pages.next(server).await? {
+            found.invocations.extend(page);
+            found.invocations.sort_by_key(|item| item.invocation.created_at);
+            let older = found.invocations.len().saturating_sub(limit);
+            found.invocations.drain(..older);
+        }
+        found.invocations.reverse();
     }
-    let limit = limit.to_string();
-    let found = get(server, filter, &[("limit", Some(&limit)), ("count", Some("false"))]).await?;
     let newest = found.invocations.into_iter().map(|item| item.invocation);
     Ok((newest.collect(), found.count))
 }

@@ -78,7 +78,7 @@ pub(super) struct SearchQuery {
     /// Has no effect: each search is exact.
     #[serde(default, rename = "exact")]
     _exact: bool,
-    /// Maximum number of listed invocations.
+    /// Maximum number of listed invocations. A page of a plan has at most 1,000.
     #[param(maximum = 10000, default = 50)]
     pub(super) limit: Option<usize>,
 }

@@ -9,6 +9,8 @@ use super::{Abide, SLOW};
 
 /// More than a leader remembers, and than one page contains.
 const MANY: usize = 1_250;
+/// The largest list that the server returns in one response.
+const RESPONSE_MAX: usize = 10_000;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lists_are_complete_and_names_have_one_meaning() {
@@ -28,6 +30,21 @@ async fn lists_are_complete_and_names_have_one_meaning() {
     abide.prints(&["invocations", "restart", &long, "--from", "1019"]);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_list_is_complete_beyond_the_size_of_a_response() {
+    let services = Services::start(Language::Lifecycle).await;
+    let cluster = Cluster::start(1, Options::small().with_partitions(2)).await;
+    cluster.register(&services.uri()).await;
+    send_delayed_calls(&cluster, RESPONSE_MAX + 100).await;
+
+    let abide = Abide::at(&cluster, 0);
+    let all = abide.json("invocations list acme");
+    assert_eq!(all.len(), RESPONSE_MAX + 100);
+    let limit = RESPONSE_MAX + 50;
+    let newest = abide.json(&["invocations", "list", "acme", "--limit", &limit.to_string()]);
+    assert!(newest == all[..limit], "the newest {limit} differ");
+}
+
 async fn names(abide: &Abide) {
     let ended = abide.prints("call TsStore/7/add 1 --send");
     abide.until(&ended, "succeeded").await;
@@ -43,14 +60,18 @@ async fn names(abide: &Abide) {
     assert_eq!(abide.prints(twice), format!("{other} killed"));
 }
 
-async fn lists(cluster: &Cluster, abide: &Abide) {
+async fn send_delayed_calls(cluster: &Cluster, count: usize) {
     let url = format!("{}/TsBasics/echo/send?delay=1h", cluster.ingress(0));
     let headers = [("x-abide-label-tenant", "acme"), ("content-type", "application/json")];
-    let sends = stream::iter(0..MANY).map(async |_| {
+    let sends = stream::iter(0..count).map(async |_| {
         let sent = cluster.api().request(Method::POST, &url, &headers, "1").await;
         sent.unwrap().expect_success();
     });
     sends.buffer_unordered(16).count().await;
+}
+
+async fn lists(cluster: &Cluster, abide: &Abide) {
+    send_delayed_calls(cluster, MANY).await;
     for _ in 0..5 {
         let id = abide.prints(&["call", "TsStore/9/slowAdd", SLOW, "--send", "-H", "x-abide-label-tenant: acme"]);
         abide.until(&id, "running").await;
@@ -62,7 +83,6 @@ async fn lists(cluster: &Cluster, abide: &Abide) {
     assert_eq!(count(&["--status", "scheduled", "--limit", "2000"]), MANY);
     let all = abide.json("invocations list acme");
     assert_eq!(all.len(), MANY + 5);
-    // The second limit is more than one response contains.
     for limit in [1_100, 20_000] {
         let newest = abide.json(&["invocations", "list", "acme", "--limit", &limit.to_string()]);
         assert!(newest.iter().eq(all.iter().take(limit)), "the newest {limit} differ");
