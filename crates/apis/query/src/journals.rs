@@ -16,9 +16,10 @@ use datafusion::logical_expr::{Expr, LogicalPlan, TableScan, col, lit};
 use datafusion::physical_plan::execute_stream;
 use futures::TryStreamExt as _;
 
+use crate::filters::values_of;
 use crate::provider::PartitionTable;
 
-/// With more invocations, a join scans all journals.
+/// The most invocations whose journals a join looks up. With more, it scans all journals.
 const IDS_MAX: usize = 1000;
 /// The column with the ID of an invocation.
 const ID: &str = "id";
@@ -31,7 +32,11 @@ pub(crate) async fn narrow(
 ) -> Result<LogicalPlan> {
     let mut scans = Vec::new();
     optimized.apply_with_subqueries(|plan| {
-        scans.extend(joined_invocations(plan).cloned());
+        if let Some(scan) = joined_invocations(plan)
+            && !scans.contains(scan)
+        {
+            scans.push(scan.clone());
+        }
         Ok(TreeNodeRecursion::Continue)
     })?;
     let mut plan = optimized;
@@ -43,7 +48,8 @@ pub(crate) async fn narrow(
     Ok(plan)
 }
 
-/// The scan of invocations, if `plan` joins it with journals and drops the entries of all other invocations.
+/// The scan of invocations, if `plan` joins it with journals and drops the entries of all other invocations. `None` if
+/// the scan has no condition, or if it names its IDs, which the optimizer has then passed to the journals.
 fn joined_invocations(plan: &LogicalPlan) -> Option<&TableScan> {
     let LogicalPlan::Join(join) = plan else {
         return None;
@@ -56,7 +62,7 @@ fn joined_invocations(plan: &LogicalPlan) -> Option<&TableScan> {
             _ => None,
         }
     });
-    invocations.filter(|scan| !scan.filters.is_empty())
+    invocations.filter(|scan| !scan.filters.is_empty() && values_of(&scan.filters, ID).is_none())
 }
 
 /// `None` unless `plan` returns one row for each row of a stored table, and `expr` is the ID of its invocation.

@@ -7,9 +7,9 @@ use abide_state_machine::proto::Status;
 use bytes::Bytes;
 use serde_json::Value;
 
-use crate::fixture::{CREATED, Rows, Sql, sql_with, target};
+use crate::fixture::{CREATED, Rows, Sql, id_of, sql_with, target};
 
-/// More than a join looks up.
+/// The number of stored invocations, which is more than a join looks up.
 const INVOCATIONS: u32 = 1200;
 /// Neither a condition nor the IDs can be moved below a limit.
 const PLAIN: &str = "(select id, index from sys_journal limit 1000000)";
@@ -62,6 +62,19 @@ async fn a_join_reads_only_the_journals_of_a_few_invocations() {
             let is_large = matches == INVOCATIONS as usize;
             assert_eq!(ask(&sql, &text("sys_journal")).await, (expected, is_large), "{query}");
         }
+    }
+}
+
+#[tokio::test]
+async fn a_join_that_names_an_id_reads_each_table_once() {
+    let sql = sql();
+    let id = id_of(&target("O", Some("k8"), "h"), 8);
+    for join in ["join", "left join"] {
+        let text =
+            format!("select j.index from sys_invocation i {join} sys_journal j on j.id = i.id where i.id = '{id}'");
+        let (rows, has_scanned) = ask(&sql, &text).await;
+        assert_eq!((rows.len(), has_scanned), (2, false), "{text}");
+        assert_eq!(sql.partitions.scans().len(), 2, "{text}");
     }
 }
 
