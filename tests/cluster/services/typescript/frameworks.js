@@ -9,15 +9,21 @@ import * as restate from "@restatedev/restate-sdk";
 const [framework, version] = process.argv.slice(2);
 const port = Number(process.env.PORT);
 
+/** @type {Set<string>} */
+const started = new Set();
+
 /**
- * A step that waits until the file `until` exists, then takes `ms`, and returns the version of its process.
+ * A step that waits until the step `after` has started and the file `until` exists. It then takes `ms`, and returns the
+ * version of its process.
  * @param {restate.Context} ctx
  * @param {string} name
- * @param {{ until?: string, ms?: number }} duration
+ * @param {{ after?: string, until?: string, ms?: number }} duration
  */
-const step = (ctx, name, { until, ms = 0 } = {}) =>
+const step = (ctx, name, { after, until, ms = 0 } = {}) =>
   ctx.run(name, async () => {
     console.log(`start ${name} 0`);
+    started.add(name);
+    while (after && !started.has(after)) await sleep(1);
     while (until && !existsSync(until)) await sleep(20);
     await sleep(ms);
     console.log(`end ${name}`);
@@ -34,7 +40,9 @@ const kinds = {
   async rounds(ctx, { name, until, last }) {
     for (let round = 0; ; round++) {
       const slow = step(ctx, `${name}-${round}-slow`, { until, ms: 700 });
-      await restate.RestatePromise.race([slow, step(ctx, `${name}-${round}-quick`)]);
+      // The SDK starts the steps of a race one by one, in any order, and starts no further one when the race is decided.
+      const quick = step(ctx, `${name}-${round}-quick`, { after: `${name}-${round}-slow` });
+      await restate.RestatePromise.race([slow, quick]);
       await step(ctx, `${name}-${round}-save`, { until, ms: 200 });
       if ((await slow) === last) return;
     }
