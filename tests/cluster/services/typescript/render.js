@@ -68,7 +68,8 @@ if (transport === "tunnel") {
   const server = ["http1", "duplex"].includes(transport) ? http.createServer(mounted) : http2.createServer(guarded);
   server.on("request", ({ url }) => url.includes("/invoke/") && console.log(`attempt at ${process.pid}`));
   const address = process.env.RENDER_ADDRESS ?? "127.0.0.1";
-  server.listen(Number(process.env.PORT), address, () => console.log(`process ${process.pid}`));
+  // A test opens 1,200 connections at once. On a busy machine, Linux resets some that exceed the default backlog of 511.
+  server.listen({ port: Number(process.env.PORT), host: address, backlog: 2048 }, () => console.log(`process ${process.pid}`));
   // `abide run` starts this program in a group of its own, which a test does not kill.
   const parent = process.ppid;
   setInterval(() => process.ppid === parent || process.exit(1), 100);
