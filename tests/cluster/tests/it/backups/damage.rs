@@ -34,7 +34,11 @@ pub(super) async fn empty_cluster() -> Cluster {
 }
 
 pub(super) async fn add(cluster: &Cluster) -> Value {
-    let target = format!("{}/DrillCounter/c/add", cluster.ingress(0));
+    add_to(cluster, "c").await
+}
+
+async fn add_to(cluster: &Cluster, key: &str) -> Value {
+    let target = format!("{}/DrillCounter/{key}/add", cluster.ingress(0));
     cluster.api().post_empty(&target).await.expect_success()
 }
 
@@ -177,14 +181,14 @@ async fn a_replica_falls_back_on_an_older_snapshot_and_a_damaged_pointer_is_repl
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_fails_if_the_disk_of_the_leader_has_damaged_a_file() {
+async fn no_backup_contains_a_file_that_the_disk_of_the_leader_has_damaged() {
     let (_place, url) = place();
     let cluster = counting_cluster(String::new()).await;
     // Fills several blocks, of which opening the store reads only the first.
-    for _ in 0..100 {
-        let key: String = (0..50).map(|_| format!("{:x}", rand::random::<u64>())).collect();
-        let target = format!("{}/DrillCounter/{key}/add", cluster.ingress(0));
-        cluster.api().post_empty(&target).await.expect_success();
+    let random_key = |_| (0..50).map(|_| format!("{:x}", rand::random::<u64>())).collect();
+    let keys: Vec<String> = (0..100).map(random_key).collect();
+    for key in &keys {
+        add_to(&cluster, key).await;
     }
     let intact = back_up(&cluster, &url).await;
     let tables = entries(&cluster.data(0).join("partitions")).into_iter();
@@ -193,18 +197,26 @@ async fn a_backup_fails_if_the_disk_of_the_leader_has_damaged_a_file() {
     let file = fs::File::options().write(true).open(table).unwrap();
     file.write_all_at(b"damage", file.metadata().unwrap().len() / 2).unwrap();
 
+    // The leader's own reads can find the damage too. A backup that follows their repair succeeds.
     let created = cluster.try_operator(&["backup", "create", "--to", &url]).await;
     let latest = cluster.operator(&["backup", "verify", "--at", &url]).await;
-    let failed = match created {
+    match created {
         Err(failed) => {
             assert_eq!(latest[0]["id"], intact);
-            failed
+            assert!(failed.contains("check its disk") && failed.contains(".sst"), "{failed}");
         }
-        // The leader can step down for its repair before it has reported the failure. The backup is then tried again.
-        Ok(retried) => {
-            assert_eq!(latest[0]["id"], retried[0]["id"]);
-            cluster.output(0).split_once("backup failed, retrying").expect("a failed try").0.to_owned()
+        Ok(created) => {
+            assert_eq!(latest[0]["id"], created[0]["id"]);
+            let output = cluster.output(0);
+            let (before, _) = output.rsplit_once("partition backed up").unwrap();
+            assert!(before.contains("rebuilding the partition store"), "{output}");
         }
-    };
-    assert!(failed.contains("check its disk") && failed.contains(".sst"), "{failed}");
+    }
+
+    let mut restored = empty_cluster().await;
+    restored.operator(&["backup", "restore", "--from", &url, "--resume", "--yes"]).await;
+    restored.wait_until_serving().await;
+    for key in &keys {
+        assert_eq!(add_to(&restored, key).await, 2);
+    }
 }
