@@ -47,7 +47,8 @@ pub(super) async fn newest(
     let counts = (limit > PAGE).to_string();
     let mut found = get(server, filter, &[("limit", Some(&size)), ("count", Some(&counts))]).await?;
     let received = found.invocations.len();
-    if received < limit && found.count > Some(received as u64) {
+    let has_more = found.count.is_some_and(|count| count > received as u64);
+    if received < limit && has_more {
         // Only the order of the ids has pages.
         found.invocations.clear();
         let mut pages = Pages::all(filter.clone());
