@@ -54,6 +54,9 @@ pub struct Options {
     pub loopback: Option<Ipv4Addr>,
     /// Additional environment variables of single nodes.
     pub environment: BTreeMap<usize, Vec<(String, String)>>,
+    /// Leaders do not check their invariants. Those checks read a whole store into memory, so they would find damage
+    /// before the product does, and exceed its memory limit.
+    pub skips_invariants: bool,
 }
 
 impl Options {
@@ -80,6 +83,11 @@ impl Options {
     pub fn with_partitions(self, partitions: u16) -> Options {
         let partitions = Some(partitions);
         Options { partitions, ..self }
+    }
+
+    /// Sets [`Options::skips_invariants`].
+    pub fn without_invariants(self) -> Options {
+        Options { skips_invariants: true, ..self }
     }
 
     /// The lines at the top of a configuration file.
@@ -357,8 +365,10 @@ impl Cluster {
             .arg(config)
             .current_dir(self.folder.path())
             .env("DO_NOT_TRACK", "1")
-            .env("CHECK_ABIDE_INVARIANTS", "1")
             .envs(environment.into_iter().flatten().cloned());
+        if !self.options.skips_invariants {
+            command.env("CHECK_ABIDE_INVARIANTS", "1");
+        }
         let node = &mut self.nodes[index];
         let process = Process::start(&node.name, &mut command, &log).expect("start the server");
         node.process = Some(process);

@@ -38,7 +38,7 @@ impl World {
         let services = Services::start(Language::Bounds).await;
         // No flush by time, so that a start applies much of the log again.
         let config = format!("memory-limit = \"{MEMORY_MIB}MiB\"\nworker.storage.flush-interval = \"1h\"");
-        let mut cluster = Cluster::start(nodes, options.with_config(config)).await;
+        let mut cluster = Cluster::start(nodes, options.with_config(config).without_invariants()).await;
         cluster.set_api(Api::new(Duration::from_secs(300)));
         cluster.register(&services.uri()).await;
         // The version of the state machine is raised shortly after the start.

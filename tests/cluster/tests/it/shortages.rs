@@ -188,7 +188,7 @@ async fn a_node_stays_within_a_low_memory_limit() {
     const LIMIT_MIB: u64 = 512;
     const STEP_BYTES: usize = 256 * 1024;
     let config = format!("memory-limit = \"{LIMIT_MIB} MiB\"\n");
-    let options = Options::small().with_config(config);
+    let options = Options::small().with_config(config).without_invariants();
     let (mut cluster, _services) = start("4096:", options).await;
     // The journals have twice the size of the limit.
     let input = json!({"count": 4, "size": STEP_BYTES});

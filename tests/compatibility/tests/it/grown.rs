@@ -15,7 +15,8 @@ const KEPT: usize = 10;
 async fn a_directory_that_release_0_6_has_filled_starts_within_its_memory() {
     let released = Release::server(Release::V0_6);
     let current = Programs::current().path("abide-server");
-    let mut cluster = Cluster::prepare(1, Options::small().with_config(format!("memory-limit = \"{MEMORY_MIB}MiB\"")));
+    let config = format!("memory-limit = \"{MEMORY_MIB}MiB\"");
+    let mut cluster = Cluster::prepare(1, Options::small().with_config(config).without_invariants());
     let mut application = Application::start().await;
     restart(&mut cluster, released).await;
     for _ in 0..500 {

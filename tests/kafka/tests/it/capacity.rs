@@ -19,7 +19,7 @@ const RECORD_BYTES: usize = 100_000;
 #[tokio::test(flavor = "multi_thread")]
 async fn within_its_memory_a_node_catches_up_on_30_subscriptions() {
     let config = format!("memory-limit = \"{MEMORY_MIB}MiB\"");
-    let mut setup = Setup::start_with(Options::small().with_config(config)).await;
+    let mut setup = Setup::start_with(Options::small().with_config(config).without_invariants()).await;
     setup.broker.create_topic("orders", 1).await;
     let url = format!("{}/subscriptions", setup.cluster.admin(0));
     for group in 0..SUBSCRIPTIONS {

@@ -183,7 +183,8 @@ async fn a_replica_falls_back_on_an_older_snapshot_and_a_damaged_pointer_is_repl
 #[tokio::test(flavor = "multi_thread")]
 async fn no_backup_contains_a_file_that_the_disk_of_the_leader_has_damaged() {
     let (_place, url) = place();
-    let cluster = counting_cluster(String::new()).await;
+    let cluster = Cluster::start(1, Options::small().with_partitions(1).without_invariants()).await;
+    drill::register(&cluster).await;
     // Fills several blocks, of which opening the store reads only the first.
     let random_key = |_| (0..50).map(|_| format!("{:x}", rand::random::<u64>())).collect();
     let keys: Vec<String> = (0..100).map(random_key).collect();

@@ -32,10 +32,8 @@ fn document_url(cluster: &Cluster, node: usize) -> String {
 
 /// A cluster with one partition, in which the counter `cart` is 1.
 async fn start(nodes: usize, config: &str) -> Cluster {
-    let options = Options::small().with_partitions(1);
+    let options = Options::small().with_partitions(1).without_invariants();
     let mut cluster = Cluster::prepare(nodes, options.with_config(format!("{CONFIG}{config}")));
-    // The checks of invariants read the whole store, so a leader with a damaged one could never serve.
-    (0..nodes).for_each(|node| cluster.set_wrapper(node, &["env", "-u", "CHECK_ABIDE_INVARIANTS"]));
     cluster.start_nodes().await;
     drill::register(&cluster).await;
     assert_eq!(drill::add(&cluster, 0, "cart", 1).await, 1);

@@ -32,7 +32,7 @@ impl Trial {
     async fn start() -> Trial {
         let config = format!("memory-limit = \"{MEMORY_MIB}MiB\"\ndial-in.bind-port = {}", free_port());
         let options = Options { partitions: None, ..Options::small() };
-        let cluster = Cluster::start(1, options.with_config(config)).await;
+        let cluster = Cluster::start(1, options.with_config(config).without_invariants()).await;
         let (services, uri) = serve(&cluster, "services", &[]).await;
         cluster.register(&uri).await;
         // A new cluster enables its features shortly after it starts.

@@ -124,7 +124,7 @@ async fn thousands_of_deployments_survive_restarts_a_recovery_and_a_restore() {
 }
 
 fn options() -> Options {
-    Options::small().with_config(format!("memory-limit = \"{MEMORY_MIB}MiB\""))
+    Options::small().with_config(format!("memory-limit = \"{MEMORY_MIB}MiB\"")).without_invariants()
 }
 
 async fn start() -> UnderLoad {
