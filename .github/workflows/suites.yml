@@ -44,7 +44,7 @@ jobs:
             /var/cache/abide
           key: ci-${{ runner.os }}-${{ hashFiles('Cargo.lock') }}-${{ github.sha }}
           restore-keys: ci-${{ runner.os }}-${{ hashFiles('Cargo.lock') }}-
-      - if: matrix.suite == 'kubernetes' || matrix.suite == 'macos'
+      - if: matrix.suite == 'kubernetes'
         uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
