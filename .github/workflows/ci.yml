@@ -18,6 +18,7 @@ jobs:
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@v6
+      - uses: ./.github/actions/languages
       # scripts/test builds in this folder, where files keep their times.
       - run: sudo install --directory --owner "$USER" /var/cache/abide
       - uses: actions/cache@v5

@@ -36,13 +36,7 @@ jobs:
     timeout-minutes: 240
     steps:
       - uses: actions/checkout@v6
-      - uses: actions/setup-node@v6
-        with:
-          node-version: 26
-      - uses: actions/setup-python@v6
-        with:
-          python-version: "3.15"
-      - run: rustup toolchain install
+      - uses: ./.github/actions/languages
       - run: scripts/test
         env:
           ROCKSDB_COMPILE: 1
@@ -60,17 +54,22 @@ jobs:
     container: ubuntu:22.04
     timeout-minutes: 240
     steps:
-      # Without git, the checkout would lack the commit that `--version` prints. scripts/optimize needs Python 3.11.
-      - name: Install git, Python and rustup
+      # Without git, the checkout would lack the commit that `--version` prints.
+      - name: Install git and rustup
         shell: bash
         run: |
           apt-get update
-          DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends ca-certificates curl git python3.11
-          ln -s /usr/bin/python3.11 /usr/local/bin/python3
+          DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends ca-certificates curl git
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           curl --proto '=https' --silent --show-error --fail https://sh.rustup.rs | sh -s -- -y --default-toolchain none
           echo "$HOME/.cargo/bin" >>"$GITHUB_PATH"
       - uses: actions/checkout@v6
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
+        env:
+          # The builds in the runner's own folder need a newer glibc than the container has.
+          AGENT_TOOLSDIRECTORY: /opt/tools
       - run: rustup toolchain install
       - run: scripts/bootstrap
         env:
@@ -93,6 +92,7 @@ jobs:
     timeout-minutes: 180
     steps:
       - uses: actions/checkout@v6
+      - uses: ./.github/actions/languages
       - run: brew install openssl@3 pkgconf
       - run: scripts/bootstrap
         env:

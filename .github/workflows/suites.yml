@@ -34,6 +34,7 @@ jobs:
         with:
           # Some suites build released commits.
           fetch-depth: 0
+      - uses: ./.github/actions/languages
       - run: sudo install --directory --owner "$USER" /var/cache/abide
       - uses: actions/cache/restore@v5
         with:
@@ -70,6 +71,7 @@ jobs:
     timeout-minutes: 150
     steps:
       - uses: actions/checkout@v6
+      - uses: ./.github/actions/languages
       - name: Mix faults for an hour
         env:
           NODES: ${{ matrix.nodes }}
