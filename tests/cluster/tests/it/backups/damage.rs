@@ -19,8 +19,11 @@ pub(super) fn place() -> (TempDir, String) {
 }
 
 pub(super) async fn counting_cluster(config: String) -> Cluster {
-    let options = Options::small().with_partitions(1).with_config(config);
-    let cluster = Cluster::start(1, options).await;
+    counting_cluster_with(Options::small().with_config(config)).await
+}
+
+async fn counting_cluster_with(options: Options) -> Cluster {
+    let cluster = Cluster::start(1, options.with_partitions(1)).await;
     drill::register(&cluster).await;
     cluster
 }
@@ -34,11 +37,7 @@ pub(super) async fn empty_cluster() -> Cluster {
 }
 
 pub(super) async fn add(cluster: &Cluster) -> Value {
-    add_to(cluster, "c").await
-}
-
-async fn add_to(cluster: &Cluster, key: &str) -> Value {
-    let target = format!("{}/DrillCounter/{key}/add", cluster.ingress(0));
+    let target = format!("{}/DrillCounter/c/add", cluster.ingress(0));
     cluster.api().post_empty(&target).await.expect_success()
 }
 
@@ -183,13 +182,12 @@ async fn a_replica_falls_back_on_an_older_snapshot_and_a_damaged_pointer_is_repl
 #[tokio::test(flavor = "multi_thread")]
 async fn no_backup_contains_a_file_that_the_disk_of_the_leader_has_damaged() {
     let (_place, url) = place();
-    let cluster = Cluster::start(1, Options::small().with_partitions(1).without_invariants()).await;
-    drill::register(&cluster).await;
+    let cluster = counting_cluster_with(Options::small().without_invariants()).await;
     // Fills several blocks, of which opening the store reads only the first.
     let random_key = |_| (0..50).map(|_| format!("{:x}", rand::random::<u64>())).collect();
     let keys: Vec<String> = (0..100).map(random_key).collect();
     for key in &keys {
-        add_to(&cluster, key).await;
+        drill::add(&cluster, 0, key, 1).await;
     }
     let intact = back_up(&cluster, &url).await;
     let tables = entries(&cluster.data(0).join("partitions")).into_iter();
@@ -201,16 +199,20 @@ async fn no_backup_contains_a_file_that_the_disk_of_the_leader_has_damaged() {
     // The leader's own reads can find the damage too. A backup that follows their repair succeeds.
     let created = cluster.try_operator(&["backup", "create", "--to", &url]).await;
     let latest = cluster.operator(&["backup", "verify", "--at", &url]).await;
+    let names_the_damage = |text: &str| text.contains("check its disk") && text.contains(".sst");
     match created {
         Err(failed) => {
             assert_eq!(latest[0]["id"], intact);
-            assert!(failed.contains("check its disk") && failed.contains(".sst"), "{failed}");
+            assert!(names_the_damage(&failed), "{failed}");
         }
         Ok(created) => {
             assert_eq!(latest[0]["id"], created[0]["id"]);
             let output = cluster.output(0);
             let (before, _) = output.rsplit_once("partition backed up").unwrap();
             assert!(before.contains("rebuilding the partition store"), "{output}");
+            if let Some((failed_try, _)) = before.split_once("backup failed, retrying") {
+                assert!(names_the_damage(failed_try), "{output}");
+            }
         }
     }
 
@@ -218,6 +220,6 @@ async fn no_backup_contains_a_file_that_the_disk_of_the_leader_has_damaged() {
     restored.operator(&["backup", "restore", "--from", &url, "--resume", "--yes"]).await;
     restored.wait_until_serving().await;
     for key in &keys {
-        assert_eq!(add_to(&restored, key).await, 2);
+        assert_eq!(drill::add(&restored, 0, key, 2).await, 2);
     }
 }

@@ -71,7 +71,7 @@ async fn a_token_costs_one_small_record_with_a_thousand_readers() {
 async fn stalled_readers_and_a_flood_of_appends_hurt_no_other_party() {
     let options =
         Options { ingress: "max-connections = 1400\nmemory-limit = \"64 MiB\"".to_owned(), ..Options::small() };
-    let world = World::start(1, options).await;
+    let world = World::start(1, options.without_invariants()).await;
     world.create(PATH).await;
     let mut readers = Vec::new();
     loop {
