@@ -135,7 +135,13 @@ async fn start_nginx(team: &Team, front: u16, [first, second]: [u16; 2]) -> Proc
 
 /// Returns the name and the version of each booking.
 async fn deploy_under_load(team: &Team, pipeline: &Pipeline, uri: &str, ports: [u16; 2]) -> Vec<(String, u32)> {
+    // A build that shared the cores with the load would take minutes.
     let start = build(team, pipeline, 0).await;
+    let mut updates = Vec::new();
+    for (number, edits) in (1..).zip(pipeline.edits) {
+        edits.iter().for_each(|[file, old, new]| team.edit(file, old, new));
+        updates.push(build(team, pipeline, number).await);
+    }
     let mut processes = Vec::new();
     for port in ports {
         processes.push(team.serve(&format!("{} {start}", pipeline.wrapper), port).await);
@@ -145,9 +151,7 @@ async fn deploy_under_load(team: &Team, pipeline: &Pipeline, uri: &str, ports: [
 
     let is_over = Cell::new(false);
     let deploys = async {
-        for (number, (edits, version)) in (1..).zip(pipeline.edits.into_iter().zip([1, 2, 2])) {
-            edits.iter().for_each(|[file, old, new]| team.edit(file, old, new));
-            let start = build(team, pipeline, number).await;
+        for (start, version) in updates.iter().zip([1, 2, 2]) {
             let check = format!("abide deployments check --unfinished-only -- {start}");
             team.session.check(&[(&check, 0, "... compatible, 0 incompatible, 0 unknown")]).await;
             for (process, port) in processes.iter_mut().zip(ports) {
