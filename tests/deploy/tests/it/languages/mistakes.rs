@@ -54,8 +54,12 @@ async fn in_java_hidden_waits_and_headers_in_another_order_are_explained() {
     service.signal("KILL");
     assert!(service.wait_for_exit(WAIT_MAX).await);
     let _service = team.serve(&reversed, port).await;
+    // The kill has failed its attempt, and an invocation cannot be woken before its retry.
+    let query = "select status in ('running', 'suspended') as sleeps from sys_invocation where id = '$sorted'";
+    let is_retried = format!(r#"abide sql --json "{query}""#);
     let steps = [
         ("abide invocations why $unsorted", 0, "...the same headers in another order..."),
+        (&is_retried, 0, r#"{"sleeps":true}"#),
         ("abide invocations wake $sorted --yes", 0, ""),
         ("curl --fail localhost:8080/restate/attach/$sorted", 0, ""),
     ];
