@@ -23,7 +23,9 @@ fn node_for(world: &World) -> Command {
 }
 
 async fn check_protocol(nodes: usize) {
-    let world = World::start(nodes, Options::small()).await;
+    // One test acts as a page of this website.
+    let ingress = "allowed-origins = ['https://example.com']".to_owned();
+    let world = World::start(nodes, Options { ingress, ..Options::small() }).await;
     let report: PathBuf = world.cluster.folder().join("report.json");
     let mut vitest = node_for(&world);
     vitest.args([
