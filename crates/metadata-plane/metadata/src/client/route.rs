@@ -184,7 +184,6 @@ impl Search {
     }
 
     fn timed_out(mut self) -> CallError {
-        let is_unknown = self.maybe_done || !self.asked.is_empty();
         for silent in std::mem::take(&mut self.asked) {
             if self.errors.iter().all(|(target, _)| *target != silent) {
                 self.record(&silent, "no response".to_owned());
@@ -193,7 +192,7 @@ impl Search {
         let mut errors: Vec<String> = self.errors.iter().map(|(target, error)| format!("{target}: {error}")).collect();
         errors.sort();
         let detail = if errors.is_empty() { "no known metadata server".to_owned() } else { errors.join("; ") };
-        if is_unknown { CallError::Unknown(detail) } else { CallError::NotDone(detail) }
+        if self.maybe_done { CallError::Unknown(detail) } else { CallError::NotDone(detail) }
     }
 }
 
@@ -276,7 +275,7 @@ impl Route {
                 () = abide_clock::sleep_until(next_at.min(deadline)) => {
                     let now = abide_clock::now();
                     if deadline <= now {
-                        return Err(search.timed_out());
+                        break;
                     }
                     for silent in &search.asked {
                         self.forget(silent);
@@ -295,6 +294,14 @@ impl Route {
                 }
             }
         }
+        // The open attempts end at the deadline too. Only they know whether they have sent the request.
+        while let Some((_, attempt)) = attempts.next().await {
+            if let Attempt::Done(done) = attempt {
+                return Ok(done);
+            }
+            search.maybe_done |= matches!(attempt, Attempt::Unknown(_));
+        }
+        Err(search.timed_out())
     }
 
     /// Records an unsuccessful attempt in `search`. If the server has named the leader, that leader is asked next.

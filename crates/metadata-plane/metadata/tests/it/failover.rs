@@ -74,13 +74,7 @@ async fn without_a_quorum_a_commit_times_out() {
     // The cache remains readable.
     assert_eq!(client.view().nodes.members().count(), 3);
     keep.kill().await;
-    // A deadline can pass between the start of an attempt and its refusal. The outcome is then rightly unknown.
-    let mut failed = soon("commit", client.commit(Txn::new().put("a", "1"))).await;
-    for _ in 0..4 {
-        if matches!(failed, Err(CommitError::Unknown { .. })) {
-            failed = soon("commit", client.commit(Txn::new().put("a", "1"))).await;
-        }
-    }
+    let failed = soon("commit", client.commit(Txn::new().put("a", "1"))).await;
     assert!(matches!(failed, Err(CommitError::Unavailable { .. })), "{failed:?}");
 }
 

@@ -3,6 +3,7 @@
 use std::future::{pending, ready};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use http::{Request, Response};
@@ -44,6 +45,37 @@ impl FailedCommits {
             None => pending().await,
         }
     }
+}
+
+/// A server whose machine fails at the first commit, so that later connections hang.
+#[derive(Debug)]
+struct Vanishing(FailedCommits);
+
+impl Connector for Vanishing {
+    fn connect(&self, address: &str) -> BoxFuture<'static, Result<Channel, String>> {
+        if self.0.was_asked.load(Ordering::Relaxed) { Box::pin(pending()) } else { self.0.connect(address) }
+    }
+}
+
+#[test]
+fn at_the_deadline_only_a_commit_that_was_sent_has_an_unknown_outcome() {
+    simulate(async {
+        let machine = Machine::new("n1", &Arc::default()).found().await;
+        let network = Arc::clone(&machine.network);
+        let server = FailedCommits { network, first: None, later: Code::Unavailable, was_asked: Arc::default() };
+        let options = MetadataOptions {
+            connector: Arc::new(Vanishing(server)),
+            addresses: vec!["n1".into()],
+            // Ends before the timeouts of a connection and of an attempt.
+            request_timeout: Duration::from_millis(300),
+            ..Default::default()
+        };
+        let client = Metadata::connect(options).await.unwrap();
+        let sent = client.commit(Txn::new().put("a", "{}")).await;
+        assert!(matches!(sent, Err(CommitError::Unknown { .. })), "{sent:?}");
+        let unsent = client.commit(Txn::new().put("a", "{}")).await;
+        assert!(matches!(unsent, Err(CommitError::Unavailable { .. })), "{unsent:?}");
+    });
 }
 
 #[test]
