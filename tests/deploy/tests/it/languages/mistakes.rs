@@ -51,15 +51,20 @@ async fn in_java_hidden_waits_and_headers_in_another_order_are_explained() {
     let check = format!("abide deployments check --unfinished-only -- {reversed} 2>&1 | sed 's/^error: //'");
     team.session.check(&[(&check, 1, found)]).await;
 
+    // Only a resume makes sure of a replay: an invocation that has suspended meanwhile would not notice the kill.
+    team.run("abide invocations pause $unsorted $sorted --yes").await;
+    let query = "select count(*) as paused from sys_invocation where status = 'paused'";
+    team.session.check(&[(&format!(r#"abide sql --json "{query}""#), 0, r#"{"paused":2}"#)]).await;
     service.signal("KILL");
     assert!(service.wait_for_exit(WAIT_MAX).await);
     let _service = team.serve(&reversed, port).await;
-    // The kill has failed its attempt, and an invocation cannot be woken before its retry.
+    // An invocation cannot be woken before its attempt has begun.
     let query = "select status in ('running', 'suspended') as sleeps from sys_invocation where id = '$sorted'";
-    let is_retried = format!(r#"abide sql --json "{query}""#);
+    let has_begun = format!(r#"abide sql --json "{query}""#);
     let steps = [
+        ("abide invocations resume $unsorted $sorted --yes", 0, ""),
         ("abide invocations why $unsorted", 0, "...the same headers in another order..."),
-        (&is_retried, 0, r#"{"sleeps":true}"#),
+        (&has_begun, 0, r#"{"sleeps":true}"#),
         ("abide invocations wake $sorted --yes", 0, ""),
         ("curl --fail localhost:8080/restate/attach/$sorted", 0, ""),
     ];
