@@ -24,8 +24,6 @@ macro_rules! features {
 }
 
 features! {
-    /// Commands can state in their field `waits` that an invocation still waits for its first attempt in its scope.
-    Waits = 2,
     /// The state machine stores a leader's announcement of its term and version, so that behaviour can depend on the
     /// version.
     ///
@@ -36,8 +34,6 @@ features! {
     Terms = 3,
     /// A partition has schedules.
     Schedules = 4,
-    /// Instances of services can register.
-    Instances = 5,
     /// The state of objects can have limits.
     StateLimits = 5,
     /// Rules can limit invocations without a scope. The rows of invocations contain what the leader needs for this, and
@@ -87,26 +83,16 @@ features! {
     BoundedRecords = 8,
     /// The number of tallies of a handler is limited, and the pages that list its invocations are written once.
     BoundedHistory = 8,
-    /// Leaders compress their records.
-    CompressedRecords = 8,
     /// A partition has streams, and handlers can write to them.
     Streams = 8,
     /// The run of a schedule has a header with its time.
     ScheduledTime = 8,
     /// A restart can wait again for the steps that it keeps, and a failed workflow restarts under its key.
     Repairs = 9,
-    /// Virtual objects can be called within a scope, and operators can change the state of a scope.
-    ScopedObjects = 9,
     /// A callee without a scope takes its turns as the tenant of its caller.
     InheritedTenants = 9,
-    /// A rule can count the handlers that wait for a callback.
-    CountedCallbacks = 9,
     /// A partition stores which leaders have written its log, so that two stores can be compared after a trim.
     Lineage = 10,
-    /// A deployment can stream over HTTP/1.1. Older nodes would drop that setting when they change the schema.
-    Http1Streams = 10,
-    /// An attempt outlives its leader, and the next leader takes its results.
-    Orphans = 10,
     /// A restarted invocation names its successor.
     Successors = 10,
     /// An operator or a cancellation can dismiss a failure from its incident.
@@ -115,18 +101,12 @@ features! {
     OwnTraces = 10,
     /// The row of an invocation counts its retries, and keeps the count after its end.
     CountedRetries = 10,
-    /// A rule can name a key within one scope. Older leaders would not apply it.
-    ScopedKeyRules = 10,
-    /// Searches and plans can select invocations by the time of their creation.
-    TimeFilters = 10,
     /// An invocation keeps the code version with which it began, and only the engine can set the header that has it.
     CodeVersions = 11,
     /// A call records that its caller runs on a standby, so that other calls stay away from unreleased code.
     StandbyCalls = 11,
     /// A kill can end a paused invocation with its last error, so that the invocation stays an incident.
     KillsAsFailures = 11,
-    /// A rule that a pause has created is marked, and inherits its limits. Older nodes would drop the mark.
-    InheritingPauses = 11,
     /// The index of expiry names the rows of an invocation, so that deleting them needs no read.
     RowLists = 12,
     /// The state and promises of a workflow expire with its run, and need no timer of their own.
