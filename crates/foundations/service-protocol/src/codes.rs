@@ -25,8 +25,6 @@ error_codes! {
     Rt0001 = "RT0001",
     /// A message exceeds the size limit.
     Rt0003 = "RT0003",
-    /// The journal or the state could not be read.
-    Rt0006 = "RT0006",
     /// The handler failed and may be retried.
     Rt0007 = "RT0007",
     /// The endpoint could not be reached, or the connection broke.
@@ -65,8 +63,6 @@ error_codes! {
     Rt0026 = "RT0026",
     /// The endpoint could not be reached at discovery, or returned an error status.
     Meta0003 = "META0003",
-    /// The address is already registered.
-    Meta0004 = "META0004",
     /// The service's name is reserved.
     Meta0005 = "META0005",
     /// The service's type changed.
@@ -79,8 +75,6 @@ error_codes! {
     Meta0013 = "META0013",
     /// The endpoint probably supports only HTTP/1.1.
     Meta0014 = "META0014",
-    /// Bidirectional streams are not supported here.
-    Meta0015 = "META0015",
     /// The deployment cannot be replaced in place.
     Meta0016 = "META0016",
 }
