@@ -9,9 +9,10 @@ use serde_json::Value;
 use super::recording::Recording;
 use crate::{MessageType, ProtocolVersion, RawEntry};
 
-/// Format 2 adds `run`, format 3 `awakeable_owner`, and format 4 `secret`. An export has the lowest possible format, so
-/// that older programs read it.
+/// Format 2 adds `run`, format 3 `awakeable_owner`, and format 4 `secret`.
 const FORMAT: u32 = 4;
+/// The format of the last release. No invocation has a secret before the upgrade is finalized.
+const FORMAT_WITHOUT_SECRET: u32 = 3;
 
 /// Why a file is not an export.
 #[derive(Debug, thiserror::Error)]
@@ -51,7 +52,7 @@ struct Export {
     journal: Vec<Entry>,
     /// The CRC-32C of the compact JSON with 0 in this field.
     checksum: u32,
-    /// What a check needs besides the journal. The checksum leaves it out, because older programs do not read it.
+    /// What a check needs besides the journal. The checksum leaves it out.
     #[serde(skip_serializing_if = "Option::is_none")]
     facts: Option<Value>,
 }
@@ -97,12 +98,7 @@ impl Recording {
         let secret = self.run.is_secret().then(|| STANDARD.encode(&tag[size_of::<u32>()..]));
         let awakeable_owner = Some(self.awakeable_owner).filter(|owner| *owner != self.id);
         let mut export = Export {
-            format: match (run, awakeable_owner) {
-                _ if secret.is_some() => FORMAT,
-                (None, None) => 1,
-                (Some(_), None) => 2,
-                (_, Some(_)) => 3,
-            },
+            format: if secret.is_some() { FORMAT } else { FORMAT_WITHOUT_SECRET },
             run,
             secret,
             awakeable_owner: awakeable_owner.map(|owner| owner.to_string()),

@@ -83,7 +83,6 @@ fn a_response_that_proves_nothing_is_never_compatible() {
 #[test]
 fn the_export_of_a_restart_keeps_the_ids_of_its_awakeables() {
     let restart = Recording { awakeable_owner: InvocationId::new(PartitionKey(1), [3; 16]), ..recording() };
-    assert!(recording().to_export().starts_with(r#"{"format":2,"#));
     assert!(restart.to_export().starts_with(r#"{"format":3,"#));
     assert_eq!(Recording::from_export(&restart.to_export()).unwrap(), restart);
 }
@@ -105,4 +104,13 @@ fn an_export_is_read_back_unless_it_was_changed() {
     for damaged in [&export.replace("A-1042", "A-1043"), &export[..export.len() - 1], "{}"] {
         assert!(Recording::from_export(damaged).is_err(), "{damaged}");
     }
+}
+
+/// Users keep exports for their tests.
+#[test]
+fn an_export_of_release_0_8_is_read() {
+    let recording = Recording::from_export(include_str!("export-0.8.0.json")).unwrap();
+    assert_eq!(recording.key.as_deref(), Some("ada"));
+    assert_eq!(recording.run, RunTag::Number(3_907_100_517));
+    assert_eq!(recording.journal.len(), 4);
 }
