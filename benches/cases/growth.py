@@ -26,7 +26,6 @@ VICTIM = 2
 def measure_growth(measuring: Round, name: str) -> None:
     with measuring.bench(Setup(nodes=SMALL, nodes_max=LARGE)) as bench, ThreadPoolExecutor(4) as clients:
         cluster, keys = bench.cluster, range(measuring.arguments.state_mib)
-        wait_for("version 7 of the state machine", partial(can_write, bench), 60)
         digests = list(clients.map(partial(write_value, bench), keys))
         if measuring.side.name == "snapshots":
             cluster.ctl("snapshots", "create", "--trim-log")
@@ -46,14 +45,6 @@ def measure_growth(measuring: Round, name: str) -> None:
             bench.note(f"{name}: from 9 to 3 nodes", "s", time.monotonic() - start)
         if list(clients.map(partial(read_digest, bench), keys)) != digests:
             raise Failure("the state has changed")
-
-
-def can_write(bench: Bench) -> bool:
-    try:
-        bench.admin("PUT", value_path(-1), b"")
-    except OSError:
-        return False
-    return True
 
 
 def value_path(key: int) -> str:

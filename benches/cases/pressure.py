@@ -75,7 +75,7 @@ class Backlog:
         except HTTPError as error:
             if error.code != HTTPStatus.NOT_FOUND:
                 raise
-            # The peer and Abide 0.2 lack the route.
+            # The peer lacks the route.
             print(f"not measured: this server has no {INCIDENTS}", file=sys.stderr)
             return
         self.note("counted in incidents / backlog", "", sum(incident["count"] for incident in incidents) / self.size)

@@ -18,7 +18,7 @@ use crate::api::{Answer, Api};
 use crate::binaries;
 use crate::cleanup::Cleanup;
 use crate::network::Network;
-use crate::observe::{eventually, require, within};
+use crate::observe::within;
 use crate::ports::free_port;
 use crate::process::Process;
 use crate::services::serve;
@@ -522,14 +522,9 @@ impl Cluster {
         answer.unwrap_or_else(|error| panic!("{url}: {error:?}"))
     }
 
-    /// Changes a setting at the first node. Waits for the feature, because a new cluster enables its features shortly
-    /// after it starts. Panics on any other error.
+    /// Changes a setting at the first node. Panics on an error.
     pub async fn configure(&self, method: Method, path: &str, body: &Value) {
-        let answer = eventually(path, async || {
-            let answer = self.ask(0, method.clone(), path, body).await;
-            require(answer.status != 501, answer.text()).map(|()| answer)
-        });
-        answer.await.expect_success();
+        self.ask(0, method, path, body).await.expect_success();
     }
 
     /// The rows of an SQL query. Panics if it fails.

@@ -65,7 +65,8 @@ impl Request {
         self.returns(json!({ "message": message }))
     }
 
-    /// Repeats the request until it succeeds. A new cluster enables its features some time after its start.
+    /// Repeats the request until it succeeds. A new cluster of a release up to 0.8.0 enables its features some
+    /// time after its start.
     pub(crate) fn once_enabled(mut self) -> Self {
         self.polls = true;
         self

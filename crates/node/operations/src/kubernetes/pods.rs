@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::StatefulSet;
 use crate::commit;
 
-/// A document of its own, so that nodes of version 0.2 leave it unchanged.
+/// The StatefulSet to which each node belongs.
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Pods {
     #[serde(skip)]
