@@ -13,9 +13,11 @@ use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 use bytes::Buf as _;
+use prost::decode_length_delimiter;
+use prost::encoding::decode_varint;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::encoding::{READ_BYTES, damaged, take_varint};
+use super::encoding::{READ_BYTES, damaged};
 
 /// The footer is `checksum-type(1) marker(4) checksum(4) salt(4) size-of-last-block(4) zeros(24) version(4) magic(8)`.
 const FOOTER_BYTES: usize = 53;
@@ -172,7 +174,7 @@ impl Block {
             UNCOMPRESSED => Some(self.stored),
             LZ4 => {
                 let mut compressed = &self.stored[..];
-                let size = usize::try_from(take_varint(&mut compressed)?).ok()?;
+                let size = decode_length_delimiter(&mut compressed).ok()?;
                 let mut content = vec![0; size.min(compressed.len() * LZ4_RATIO_MAX)];
                 let written = lz4_flex::block::decompress_into(compressed, &mut content).ok()?;
                 (written == size).then_some(content)
@@ -245,7 +247,7 @@ fn entries(block: &[u8]) -> Vec<Row> {
 /// Removes the entry `shared-size own-size value-size own-part value` from the front of `run`, and returns its value.
 /// `key` changes from the previous key to that of the entry. Returns `None` if there is no valid entry.
 fn take_entry<'a>(run: &mut &'a [u8], key: &mut Vec<u8>) -> Option<&'a [u8]> {
-    let mut size = || usize::try_from(take_varint(run)?).ok();
+    let mut size = || decode_length_delimiter(&mut *run).ok();
     let shared = size()?;
     let own = size()?;
     let value = size()?;
@@ -262,15 +264,15 @@ fn indexed_blocks(index: &[u8]) -> Option<Vec<Extent>> {
     let mut blocks = Vec::<Extent>::new();
     for mut run in runs(index) {
         while !run.is_empty() {
-            let shared = take_varint(&mut run)?;
-            let own = take_varint(&mut run)?;
-            run.split_off(..usize::try_from(own).ok()?)?;
+            let shared = decode_varint(&mut run).ok()?;
+            let own = decode_length_delimiter(&mut run).ok()?;
+            run.split_off(..own)?;
             if shared == 0 {
                 blocks.push(take_extent(&mut run)?);
                 continue;
             }
             let previous = blocks.last()?;
-            let zigzag = take_varint(&mut run)?;
+            let zigzag = decode_varint(&mut run).ok()?;
             let difference = (zigzag >> 1).cast_signed() ^ -(zigzag & 1).cast_signed();
             blocks.push(Extent {
                 offset: previous.offset + previous.size + TRAILER_BYTES,
@@ -282,7 +284,7 @@ fn indexed_blocks(index: &[u8]) -> Option<Vec<Extent>> {
 }
 
 fn take_extent(bytes: &mut &[u8]) -> Option<Extent> {
-    Some(Extent { offset: take_varint(bytes)?, size: take_varint(bytes)? })
+    Some(Extent { offset: decode_varint(bytes).ok()?, size: decode_varint(bytes).ok()? })
 }
 
 #[cfg(test)]
