@@ -21,7 +21,7 @@ use axum::http::header::{CONNECTION, CONTENT_LENGTH, HOST, TRANSFER_ENCODING};
 use axum::http::{HeaderMap, StatusCode, request::Parts};
 use axum::response::{IntoResponse as _, Response};
 use axum::serve::ListenerExt as _;
-use bytes::{BufMut as _, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use futures::StreamExt as _;
 use reqwest::Client;
 use tokio::net::TcpListener;
@@ -30,9 +30,6 @@ use tokio::task::JoinSet;
 use super::findings::{Findings, LOST_RESULT};
 use crate::failure::Failure;
 use crate::local::endpoint::Endpoint;
-
-/// The flag of a frame that requests an acknowledgement.
-const REQUESTED_ACK: u16 = 0x8000;
 
 /// Stands between the node and one service.
 pub(super) struct Relay {
@@ -148,7 +145,7 @@ async fn journal(body: Body) -> io::Result<Bytes> {
             if frame.ty == MessageType::Start.code() {
                 frames_left = decode_control::<proto::Start>(&frame).map_err(io::Error::other)?.known_entries;
             }
-            put_frame(&frame, &mut out)?;
+            frame::put_frame(&frame, &mut out);
         } else if let Some(piece) = pieces.next().await {
             decoder.push(piece.map_err(io::Error::other)?);
         } else {
@@ -189,7 +186,7 @@ impl Attempt {
             match self.replacement(&frame) {
                 Some(error) => frame::put_message(MessageType::Error, &error, &mut out),
                 None if self.is_broken => {}
-                None => put_frame(&frame, &mut out)?,
+                None => frame::put_frame(&frame, &mut out),
             }
         }
         Ok(out.freeze())
@@ -231,12 +228,4 @@ fn difference(error: &proto::Error) -> String {
         "" => Vec::from_iter(error.message.split_whitespace()).join(" "),
         name => format!("a replay differs from the journal at the step '{name}'"),
     }
-}
-
-fn put_frame(frame: &Frame, out: &mut BytesMut) -> io::Result<()> {
-    out.put_u16(frame.ty);
-    out.put_u16(if frame.requested_ack { REQUESTED_ACK } else { 0 });
-    out.put_u32(frame.payload.len().try_into().map_err(io::Error::other)?);
-    out.put_slice(&frame.payload);
-    Ok(())
 }

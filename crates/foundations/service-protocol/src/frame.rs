@@ -17,6 +17,7 @@ pub const HEADER_LENGTH: usize = 8;
 /// size.
 pub const DEFAULT_PAYLOAD_LENGTH_MAX: usize = 32 * 1024 * 1024 + 256 * 1024 - 1;
 
+const NO_FLAGS: u16 = 0;
 const REQUESTED_ACK: u16 = 0x8000;
 /// The maximum memory to reserve for a payload before it arrives.
 const RESERVE_MAX: usize = 64 * 1024;
@@ -168,30 +169,37 @@ impl Header {
 }
 
 /// `follows` is the number of bytes that the caller will append after the header.
-fn put_header(ty: u16, length: usize, follows: usize, out: &mut BytesMut) {
+fn put_header(ty: u16, flags: u16, length: usize, follows: usize, out: &mut BytesMut) {
     let length = u32::try_from(length).expect("payloads are limited to far less than 4 GiB");
     out.reserve(HEADER_LENGTH + follows);
     out.put_u16(ty);
-    out.put_u16(0);
+    out.put_u16(flags);
     out.put_u32(length);
 }
 
 /// Appends a control message. The server sets no flags.
 pub fn put_message(ty: MessageType, message: &impl Message, out: &mut BytesMut) {
     let length = message.encoded_len();
-    put_header(ty.code(), length, length, out);
+    put_header(ty.code(), NO_FLAGS, length, length, out);
     message.encode(out).expect("BytesMut grows as needed");
 }
 
 /// Appends a stored entry with its original type code.
 pub fn put_entry(entry: &RawEntry, out: &mut BytesMut) {
-    put_header(entry.ty, entry.payload.len(), entry.payload.len(), out);
+    put_header(entry.ty, NO_FLAGS, entry.payload.len(), entry.payload.len(), out);
     out.put_slice(&entry.payload);
 }
 
 /// Appends only the header of a stored entry, for callers that send its `length` bytes separately.
 pub fn put_entry_header(ty: u16, length: usize, out: &mut BytesMut) {
-    put_header(ty, length, 0, out);
+    put_header(ty, NO_FLAGS, length, 0, out);
+}
+
+/// Appends a frame as it was received.
+pub fn put_frame(frame: &Frame, out: &mut BytesMut) {
+    let flags = if frame.requested_ack { REQUESTED_ACK } else { NO_FLAGS };
+    put_header(frame.ty, flags, frame.payload.len(), frame.payload.len(), out);
+    out.put_slice(&frame.payload);
 }
 
 #[cfg(test)]
