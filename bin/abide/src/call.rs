@@ -7,6 +7,7 @@ mod mistakes;
 mod progress;
 
 use abide_terminal::{json_line, note};
+use abide_types::content_type::without_parameters;
 use reqwest::header::CONTENT_TYPE;
 use reqwest::{RequestBuilder, Response};
 use serde::de::IgnoredAny;
@@ -78,7 +79,7 @@ pub(crate) async fn run(server: &Server, call: &Call, json: bool) -> Result<Stri
 }
 
 fn is_json(content_type: &str) -> bool {
-    let media_type = content_type.split(';').next().unwrap_or_default().trim().to_lowercase();
+    let media_type = without_parameters(content_type).to_lowercase();
     media_type == "application/json" || media_type.ends_with("+json")
 }
 

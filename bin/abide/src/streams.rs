@@ -6,6 +6,7 @@ use abide_admin_types::Time;
 use abide_admin_types::services::ServiceMetadata;
 use abide_admin_types::streams::StreamMessages;
 use abide_terminal::{escape, json_lines, note, or_dash, size, table};
+use abide_types::content_type::is_same_type;
 use percent_encoding::percent_decode_str;
 use reqwest::Method;
 use serde::Deserialize;
@@ -151,8 +152,7 @@ async fn follow(server: &Server, options: &Follow, json: bool) -> Result<(), Fai
 
 /// One line for each message, or the lines of a text.
 fn lines(page: &StreamMessages, json: bool) -> String {
-    let media_type = page.content_type.split(';').next().unwrap_or_default();
-    let is_json = media_type.trim().eq_ignore_ascii_case("application/json");
+    let is_json = is_same_type(&page.content_type, "application/json");
     let line = |message: &String| match (is_json, json) {
         // JSON has these characters only between its values.
         (true, _) => message.replace(['\r', '\n', '\t'], " ") + "\n",

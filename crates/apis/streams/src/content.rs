@@ -3,7 +3,8 @@
 //! A stream of JSON keeps its messages apart. An append stores them as an array without its brackets, so that a read
 //! only has to join appends with commas.
 
-use abide_partition_client::streams::{ChangeStream, JSON, StreamChunk, StreamOperation, StreamPage, is_same_type};
+use abide_partition_client::streams::{ChangeStream, JSON, StreamChunk, StreamOperation, StreamPage};
+use abide_types::content_type::is_same_type;
 use bytes::Bytes;
 use serde::de::IgnoredAny;
 

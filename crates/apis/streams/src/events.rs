@@ -8,7 +8,8 @@
 
 use std::io::Write as _;
 
-use abide_partition_client::streams::{JSON, StreamPage, is_same_type};
+use abide_partition_client::streams::{JSON, StreamPage};
+use abide_types::content_type::is_same_type;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 

@@ -6,8 +6,9 @@ use std::time::Duration;
 use abide_input::duration;
 use abide_partition_client::streams::{
     ChangeStream, Empty, ExpiryKind, PathError, Start, StreamExpiry, StreamOffset, StreamOperation, StreamPath,
-    StreamProducer, without_parameters,
+    StreamProducer,
 };
+use abide_types::content_type::without_parameters;
 use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, header};

@@ -8,6 +8,7 @@ mod code_version;
 mod codec;
 pub mod concurrency;
 mod concurrency_scope;
+pub mod content_type;
 pub mod credentials;
 mod error_chain;
 mod feature;

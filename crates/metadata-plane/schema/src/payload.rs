@@ -4,6 +4,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use abide_types::content_type::without_parameters;
 use serde_json::Value;
 
 use crate::json_schema::JsonSchema;
@@ -29,7 +30,7 @@ impl ContentTypeRule {
     }
 
     fn matches(&self, given: &str) -> bool {
-        let given = given.split(';').next().unwrap_or_default().trim();
+        let given = without_parameters(given);
         match self.0.strip_suffix("/*") {
             Some("*") => true,
             Some(major) => given.split_once('/').is_some_and(|given| given.0 == major),
@@ -42,7 +43,7 @@ impl FromStr for ContentTypeRule {
     type Err = ContentTypeRuleError;
 
     fn from_str(text: &str) -> Result<Self, ContentTypeRuleError> {
-        let rule = text.split(';').next().unwrap_or_default().trim();
+        let rule = without_parameters(text);
         let error = || ContentTypeRuleError(text.to_owned());
         let (major, minor) = rule.split_once('/').ok_or_else(error)?;
         let is_token = |part: &str| {

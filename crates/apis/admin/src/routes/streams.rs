@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use abide_access::Handler;
 use abide_admin_types::streams::StreamMessages;
-use abide_partition_client::streams::{JSON, Start, StreamOffset, StreamPage, StreamPath, StreamStatus, is_same_type};
+use abide_partition_client::streams::{JSON, Start, StreamOffset, StreamPage, StreamPath, StreamStatus};
+use abide_types::content_type::is_same_type;
 use axum::Json;
 use axum::extract::State;
 use axum::routing::get;

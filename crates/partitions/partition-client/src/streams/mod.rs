@@ -16,9 +16,7 @@ pub use abide_state_machine::proto::{
 };
 use abide_state_machine::proto::{StreamRequest, command::Kind};
 use abide_state_machine::streams::data_key;
-pub use abide_state_machine::streams::{
-    APPEND_BYTES_MAX, JSON, PAGE_BYTES, PathError, StreamId, is_same_type, without_parameters,
-};
+pub use abide_state_machine::streams::{APPEND_BYTES_MAX, JSON, PAGE_BYTES, PathError, StreamId};
 use abide_types::Timestamp;
 use bytes::Bytes;
 

@@ -5,13 +5,14 @@
 //! under that id until a deadline, by which the ingress has stopped retrying.
 
 use abide_types::Feature;
+use abide_types::content_type::is_same_type;
 use bytes::Bytes;
 use prost::Message as _;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::StreamId;
 use super::pages::PAGE_BYTES;
 use super::rows::{self, Incarnation};
-use super::{StreamId, is_same_type};
 use crate::action::Action;
 use crate::apply::Transaction;
 use crate::proto::{

@@ -27,13 +27,3 @@ pub use rows::{data_key, decode_stream};
 pub const APPEND_BYTES_MAX: usize = 4 << 20;
 /// The content type of streams that keep the boundaries of their messages.
 pub const JSON: &str = "application/json";
-
-/// Whether two content types are the same, apart from their parameters and their case.
-pub fn is_same_type(one: &str, other: &str) -> bool {
-    without_parameters(one).eq_ignore_ascii_case(without_parameters(other))
-}
-
-/// A content type such as `text/plain` without the `; charset=utf-8` that can follow it.
-pub fn without_parameters(content_type: &str) -> &str {
-    content_type.split(';').next().unwrap_or_default().trim()
-}
