@@ -515,6 +515,52 @@ mod tests {
         assert_eq!(search.timed_out(), CallError::Unknown(errors.to_owned()));
     }
 
+    /// Never completes a connection.
+    #[derive(Debug)]
+    struct Hanging;
+
+    impl Connector for Hanging {
+        fn connect(&self, _: &str) -> BoxFuture<'static, Result<Channel, String>> {
+            Box::pin(std::future::pending())
+        }
+    }
+
+    /// A request whose attempts begin late, as on a busy machine. Their timeouts then end after the deadline.
+    struct LateStart;
+
+    impl Operation for LateStart {
+        type Reply = ();
+        type Done = ();
+
+        fn is_hedged(&self) -> bool {
+            std::thread::sleep(Duration::from_millis(50));
+            false
+        }
+
+        async fn local(&self, _: &Core) {}
+
+        async fn remote(&self, _: MetadataClient<Channel>, _: u64, _: Duration) -> Result<Response<()>, Status> {
+            Ok(Response::new(()))
+        }
+
+        fn outcome(&self, (): ()) -> Outcome<()> {
+            Outcome::Done(())
+        }
+    }
+
+    #[tokio::test]
+    async fn a_request_that_is_still_connecting_at_its_deadline_is_not_done() {
+        let options = MetadataOptions {
+            addresses: vec!["n1:5122".into()],
+            connector: Arc::new(Hanging),
+            ..MetadataOptions::default()
+        };
+        let channels = Arc::new(Channels::new(&options));
+        let route = Route::new(options, channels, 1, None);
+        let outcome = route.call(&LateStart, Duration::from_millis(200)).await;
+        assert!(matches!(outcome, Err(CallError::NotDone(_))), "{outcome:?}");
+    }
+
     #[tokio::test]
     async fn a_request_does_not_wait_for_a_silent_server() {
         let timeout = Duration::from_secs(5);
