@@ -83,6 +83,7 @@ fn a_response_that_proves_nothing_is_never_compatible() {
 #[test]
 fn the_export_of_a_restart_keeps_the_ids_of_its_awakeables() {
     let restart = Recording { awakeable_owner: InvocationId::new(PartitionKey(1), [3; 16]), ..recording() };
+    assert!(recording().to_export().starts_with(r#"{"format":3,"#));
     assert!(restart.to_export().starts_with(r#"{"format":3,"#));
     assert_eq!(Recording::from_export(&restart.to_export()).unwrap(), restart);
 }
